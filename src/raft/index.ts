@@ -63,7 +63,8 @@ export type { NodeCallOptions, NodeChangeOptions, NodeReadOptions } from "./node
 export type { RaftNodeEvents } from "./node/events.ts";
 export { RaftNode } from "./node/node.ts";
 export type { NodeOptions, RepairOptions } from "./node/node.ts";
-export type { Discover, NodeLimits, SnapshotPolicy } from "./node/options.ts";
+export type { NodeLimits, SnapshotPolicy } from "./node/options.ts";
+export type { Discover } from "./interfaces/transport.ts";
 export type { Diagnostics, NodeStatus } from "./node/status.ts";
 export { isRefusal, jsonCommand, Refusal } from "./json/definition.ts";
 export type { CommandInfo, Definition, JsonCommand } from "./json/definition.ts";

@@ -16,7 +16,7 @@ import { workflow } from "../../src/store/client/jobs/workflow.ts";
 import { commands } from "../../src/store/protocol/commands.ts";
 import { queries } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
-import { backupOfStorage } from "../../src/raft/node/members/survivors.ts";
+import { backupOfStorage } from "../../src/raft/node/survivors.ts";
 import { restoreBackup } from "../../src/raft/node/backup-log.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
 import { BackupSender } from "../../src/raft/server/backup-sender.ts";

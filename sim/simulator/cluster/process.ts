@@ -11,7 +11,7 @@ import { USAGE } from "../disk/device.ts";
 import { withOptionsOfStart } from "../schedule/different-options.ts";
 import { limitsOf, measuresDisks } from "../schedule/limits.ts";
 import { idOf } from "../schedule/schedule.ts";
-import { idOf as memberId } from "../../../src/raft/node/members/peer-addresses.ts";
+import { idOf as memberId } from "../../../src/raft/parts/peer-addresses.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import type { NodeOptions } from "../../../src/raft/node/node.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";

@@ -1,5 +1,5 @@
 /**
- * An operator who creates a new cluster from the disks that are left, or from a backup, with the code that ships (`src/raft/node/members/`).
+ * An operator who creates a new cluster from the disks that are left, or from a backup, with the code that ships (`src/raft/node/survivors.ts`).
  * All nodes are down meanwhile, and the disks take no time, so that no other fault interferes. The other nodes then start with empty disks.
  *
  * If the checks of the application cannot follow it into a new cluster, the operator only asks for the verdicts or takes the backup, and
@@ -11,11 +11,11 @@ import { isRaftError } from "../../../src/raft/errors.ts";
 import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
 import type { CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
-import { idOf } from "../../../src/raft/node/members/peer-addresses.ts";
-import { foundFrom } from "../../../src/raft/node/members/first-snapshot.ts";
+import { idOf } from "../../../src/raft/parts/peer-addresses.ts";
+import { foundFrom } from "../../../src/raft/parts/first-snapshot.ts";
 import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
-import { backupOfStorage, mostRecent } from "../../../src/raft/node/members/survivors.ts";
-import type { Survivor } from "../../../src/raft/node/members/survivors.ts";
+import { backupOfStorage, mostRecent } from "../../../src/raft/node/survivors.ts";
+import type { Survivor } from "../../../src/raft/node/survivors.ts";
 import { causesOf } from "../engine/recorder.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { NodeView } from "../safety/ghost.ts";

@@ -42,7 +42,7 @@ export interface Extension<Result = unknown> {
    */
   encodeCommand?(command: Uint8Array, isOfLeaderTask?: boolean): Uint8Array;
   /** Returns how many writes a command contains. Default 1. Only metrics use it. It must not throw, whatever the bytes are. */
-  writesIn?(payload: Uint8Array): number;
+  readonly writesIn?: (payload: Uint8Array) => number;
   /**
    * Returns a function that adds time information to commands, or `undefined`. Only needed if the state depends on the wall clock; the
    * members then compare their clocks. The leader calls `stamper` before it appends commands, and passes each payload through the returned

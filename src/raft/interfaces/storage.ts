@@ -147,3 +147,42 @@ export interface Storage {
 
 /** Maximum size of a snapshot chunk in bytes. On a connection, a heartbeat waits behind at most one chunk. */
 export const MAX_CHUNK_BYTES: number = 128 * 1024;
+
+/** Initial size of the buffer for a chunk. It grows if necessary, because many snapshots are small. */
+const FIRST_CHUNK_BYTES = 4096;
+
+/**
+ * Combines or splits the bytes of `source` into chunks of `maxBytes`. Yields at least one chunk, which is empty if there are no
+ * bytes. Starts reading `source` as soon as the first chunk is requested.
+ */
+export async function* inChunks(
+  source: AsyncIterable<Uint8Array>,
+  maxBytes: number = MAX_CHUNK_BYTES,
+): AsyncGenerator<Uint8Array, void> {
+  let chunk = Buffer.allocUnsafeSlow(FIRST_CHUNK_BYTES);
+  let size = 0;
+  let hasYielded = false;
+  for await (const bytes of source) {
+    for (let offset = 0; offset < bytes.length;) {
+      // Copies the bytes before it requests the next ones, because the state machine may reuse its buffer.
+      const part = bytes.subarray(offset, offset + maxBytes - size);
+      if (size + part.length > chunk.length) chunk = enlarged(chunk, size + part.length);
+      chunk.set(part, size);
+      size += part.length;
+      offset += part.length;
+      if (size < maxBytes) continue;
+      yield chunk.subarray(0, size);
+      hasYielded = true;
+      chunk = Buffer.allocUnsafeSlow(maxBytes);
+      size = 0;
+    }
+  }
+  if (size > 0 || !hasYielded) yield Buffer.from(chunk.subarray(0, size));
+}
+
+/** Copies the chunk to a buffer with room for twice the needed bytes, but at most for the maximum chunk size. */
+function enlarged(chunk: Uint8Array, needed: number): Buffer<ArrayBuffer> {
+  const larger = Buffer.allocUnsafeSlow(Math.min(2 * needed, MAX_CHUNK_BYTES));
+  larger.set(chunk);
+  return larger;
+}

@@ -60,6 +60,9 @@ export interface RepairRequest extends Omit<StateRequest, "type"> {
   readonly type: "RepairRequest";
 }
 
+/** The messages with which a state is sent to another member. */
+export type SnapshotMessage = SnapshotChunk | SnapshotChunkResponse | StateRequest | RepairRequest;
+
 /** Tells the leader how much space the sender has on its disk. */
 export interface SpaceReport {
   readonly type: "SpaceReport";
@@ -108,6 +111,15 @@ export interface FoundingMessage {
   readonly to: string;
   readonly state: FoundingState;
 }
+
+/**
+ * Says where the instances of a cluster are: a `host:port` whose name has the addresses of all instances, a list of such addresses, or a
+ * function that returns the addresses. The function is called once a second while there is no leader, and has two seconds to answer.
+ */
+export type Discover =
+  | string
+  | readonly string[]
+  | ((signal: AbortSignal) => readonly string[] | Promise<readonly string[]>);
 
 /** Tells the leader about an instance with the option `discover`. If the leader does not list the sender, it adds it as a learner. */
 export interface Presence {
@@ -193,10 +205,7 @@ export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMess
 /** Any message between members: Raft messages of the core, and messages about snapshots, disk space, clocks, verification, discovery and founding. */
 export type PeerMessage =
   | Message
-  | SnapshotChunk
-  | SnapshotChunkResponse
-  | StateRequest
-  | RepairRequest
+  | SnapshotMessage
   | SpaceReport
   | Announcement
   | ClockQuestion

@@ -10,13 +10,17 @@ import { isRaftError, RaftError, rejection } from "../errors.ts";
 import { isPromise } from "../util/promises.ts";
 import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
-import type { NoteChange } from "../interfaces/state-machine.ts";
-import { logBytesOf, restoreBackup } from "./backup-log.ts";
-import type { Progress } from "./progress.ts";
+import { restoreBackup } from "./backup-log.ts";
+import { logBytesOf } from "../parts/first-snapshot.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import type { ExtendedMachine } from "../interfaces/extension.ts";
+import { Progress } from "./snapshots/incoming.ts";
+import type { ReceivedState } from "./snapshots/incoming.ts";
+import type { Snapshots } from "./snapshots/snapshots.ts";
+import type { Settings } from "./options.ts";
+import type { Host } from "../parts/part.ts";
+import type { Parts } from "../parts/parts.ts";
 
-/** Memory limit of an apply task, as a multiple of `maxBytes`. The task ends early at the limit: small commands can have large results. */
+/** Memory limit of an apply task, as a multiple of `maxApplyBytes`. The task ends early at the limit: small commands can have large results. */
 const GROWTH = 16;
 
 /** Result of a task. */
@@ -29,48 +33,21 @@ export type ApplyResult<Result> =
       readonly results: readonly Result[];
     };
 
-/** A staged snapshot that another member has sent. */
-export interface ReceivedState {
-  readonly id: string;
-  readonly index: LogIndex;
-}
-
-export interface ApplierOptions<Result> {
-  readonly machine: ExtendedMachine<Result, never>;
-  readonly storage: Storage;
-  /** Maximum size of the entries that are read at a time. */
-  readonly maxBytes: number;
-  /** Ends tasks early if the state machine is slow. */
-  readonly slice?: TimeSlice;
-  /** Log index of the state that a durable state machine has found. */
-  readonly index: LogIndex;
-  /**
-   * Fetches another member's state at `minIndex` or later. Called if this member's state is lost and the log no longer has all commands.
-   * Resolves with `undefined` if the node stops.
-   */
-  readonly receiveState: (minIndex: LogIndex) => Promise<ReceivedState | undefined>;
-  /** Returns a promise if the applier must wait before it applies more commands. */
-  readonly pause?: () => Promise<unknown> | undefined;
-  /** Returns a promise for the running flush of a snapshot, if there is one. */
-  readonly flushing?: () => Promise<unknown> | undefined;
-  /** Returns the node's own notes for a flush. */
-  readonly notes?: () => readonly NoteChange[];
-  /** Gets the work of each `capture` that has to flush. It rejects if the flush fails. */
-  readonly onCapture?: (work: Promise<unknown>) => void;
-  /** Returns whether the disk has room for the state of a received snapshot, next to the present state. */
-  readonly hasRoomToRestore?: () => boolean;
-  /** Returns the log index at which a task must stop, if a check needs the state at exactly that index. */
-  readonly awaitedIndex?: () => LogIndex | undefined;
-  /** Returns a counter for the restore of a snapshot. */
-  readonly progressOf?: (id: string) => Progress;
+/** The rest of the node, as far as the applier needs it. */
+interface ApplierHost extends Pick<Host, "track" | "wantTurn"> {
+  readonly snapshots: Snapshots;
+  readonly parts: Parts;
   /** Called after the state was replaced by a snapshot or by another member's state. */
-  readonly onReplaced?: () => void;
+  onReplaced(): void;
 }
 
 export class Applier<Result> {
   /** The progress of the running restore. */
   progress: Progress | undefined;
-  readonly #options: ApplierOptions<Result>;
+  /** Ends tasks early if the state machine is slow. */
+  readonly slice: TimeSlice;
+  readonly #settings: Settings<Result, never>;
+  readonly #node: ApplierHost;
   #index: LogIndex;
   #isStopped = false;
   /**
@@ -84,9 +61,12 @@ export class Applier<Result> {
   /** Resolves when all captures have begun. Never rejects. */
   #capturing: Promise<void> | undefined;
 
-  constructor(options: ApplierOptions<Result>) {
-    this.#options = options;
-    this.#index = options.index;
+  /** `index` is the log index of the state that a durable state machine has found. */
+  constructor(settings: Settings<Result, never>, node: ApplierHost, index: LogIndex) {
+    this.#settings = settings;
+    this.#node = node;
+    this.#index = index;
+    this.slice = new TimeSlice(settings.clock, settings.raft.heartbeatIntervalMs);
   }
 
   /**
@@ -103,7 +83,7 @@ export class Applier<Result> {
     if (held !== undefined) return held.then(() => this.run(task));
     if (task.type === "restore") return this.#reach(task.snapshot);
     if (this.#isStopped) return { type: "applied", index: task.from - 1, entries: [], results: [] };
-    const pause = this.#options.pause?.();
+    const { pause } = this.#node.snapshots.taker;
     if (pause !== undefined) return pause.then(() => this.run(task));
     return task.entries === undefined ? this.#readAndApply(task) : this.#apply(task.entries);
   }
@@ -134,7 +114,7 @@ export class Applier<Result> {
    * the state or the caller asks for that, and delays all tasks meanwhile.
    */
   capture<Value>(start: () => Promise<Value>, flushes = false): Promise<Value> {
-    if (!flushes && this.#options.machine.durable?.readsFlushedState !== true) return start();
+    if (!flushes && this.#settings.stateMachine.durable?.readsFlushedState !== true) return start();
     const flushed = Promise.resolve(this.#capturing).then(async () => {
       if (this.#isStopped) throw rejection("RAFT_STOPPED", "this node has stopped");
       await this.save();
@@ -145,7 +125,7 @@ export class Applier<Result> {
       .catch(() => this.stop())
       .then(() => void (this.#capturing === capturing && (this.#capturing = undefined)));
     this.#capturing = capturing;
-    this.#options.onCapture?.(capturing.then(() => flushed));
+    this.#node.track(capturing.then(() => flushed).then(() => this.#node.wantTurn()));
     return result;
   }
 
@@ -168,10 +148,11 @@ export class Applier<Result> {
 
   #apply(all: readonly Entry[]): ApplyResult<Result> | Promise<ApplyResult<Result>> {
     if ((all[0]?.index ?? Infinity) <= this.#index) return this.#skip(all);
-    const awaited = this.#options.awaitedIndex?.() ?? 0;
+    // A check needs the state at exactly this index.
+    const awaited = this.#node.parts.verifier.awaitedIndex ?? 0;
     const entries = awaited > this.#index ? all.filter(({ index }) => index <= awaited) : all;
     const commands = entries.filter(isCommand);
-    const { machine, slice } = this.#options;
+    const { slice } = this;
     const results: Result[] = [];
     const add = (part: readonly Result[]): void => {
       for (const result of part) results.push(result);
@@ -183,21 +164,21 @@ export class Applier<Result> {
       this.#index = applied.at(-1)?.index ?? this.#index;
       return { type: "applied", index: this.#index, entries: applied, results };
     };
-    slice?.begin();
+    slice.begin();
     while (results.length < commands.length) {
       const from = results.length;
-      const part = this.#call(commands.slice(from, from + (slice?.commands ?? Infinity)));
+      const part = this.#call(commands.slice(from, from + slice.commands));
       if (part instanceof Promise) return part.then((late) => (add(late), finish()));
       add(part);
-      if (machine.extension?.stopsEarly === true || slice?.isOver === true) break;
+      if (this.#settings.extension.stopsEarly === true || slice.isOver) break;
     }
     return finish();
   }
 
   /** Calls `apply` once, and checks the number of its results. */
   #call(commands: readonly CommandEntry[]): readonly Result[] | Promise<readonly Result[]> {
-    const { machine, maxBytes, slice } = this.#options;
-    const { stopsEarly = false } = machine.extension ?? {};
+    const { stateMachine: machine, extension, raft } = this.#settings;
+    const { stopsEarly = false } = extension;
     const check = (results: readonly Result[]): readonly Result[] => {
       const count = Array.isArray(results) ? results.length : 0;
       if (count === commands.length || (stopsEarly && count > 0 && count < commands.length))
@@ -206,10 +187,10 @@ export class Applier<Result> {
       throw applyFailed(new Error(`apply returned ${got} for ${commands.length} commands`));
     };
     const apply = () =>
-      stopsEarly ? machine.apply(commands, GROWTH * maxBytes) : machine.apply(commands);
+      stopsEarly ? machine.apply(commands, GROWTH * raft.maxApplyBytes) : machine.apply(commands);
     let results: readonly Result[] | Promise<readonly Result[]>;
     try {
-      results = slice === undefined ? apply() : slice.measure(commands.length, stopsEarly, apply);
+      results = this.slice.measure(commands.length, stopsEarly, apply);
     } catch (cause) {
       throw applyFailed(cause);
     }
@@ -235,9 +216,9 @@ export class Applier<Result> {
   }
 
   async #readAndApply({ from, to }: Pick<EntryRange, "from" | "to">): Promise<ApplyResult<Result>> {
-    const { storage, maxBytes } = this.#options;
+    const { storage, raft } = this.#settings;
     // If the entries are compacted, a leader's snapshot has replaced them. Restoring it is the next task.
-    const entries = await storedEntries(storage, { from, to, maxBytes });
+    const entries = await storedEntries(storage, { from, to, maxBytes: raft.maxApplyBytes });
     if (entries !== undefined && !this.#isStopped) return this.#apply(entries);
     return { type: "applied", index: from - 1, entries: [], results: [] };
   }
@@ -250,27 +231,27 @@ export class Applier<Result> {
   }: SnapshotMeta): ApplyResult<Result> | Promise<ApplyResult<Result>> {
     const result = { type: "restored", index, time } as const;
     if (this.#index >= index) return this.#reached(result);
-    const { machine } = this.#options;
-    const reached =
-      machine.durable === undefined ? this.#restore({ id, index }) : this.#repair(id, index);
+    const { durable } = this.#settings.stateMachine;
+    const reached = durable === undefined ? this.#restore({ id, index }) : this.#repair(id, index);
     return reached.then(() => result);
   }
 
   /** Advances a durable state to `index`. The state is behind if it was lost, or if a leader's snapshot has replaced the log. */
   async #repair(id: string, index: LogIndex): Promise<void> {
-    const { machine, storage, maxBytes, receiveState } = this.#options;
-    const files = machine.extension?.files && (await machine.extension.files.find(id));
+    const { stateMachine, extension, storage, raft } = this.#settings;
+    const { incoming } = this.#node.snapshots;
+    const files = extension.files && (await extension.files.find(id));
     if (files !== undefined || (await storage.readChunk(id, 0)) !== undefined) {
-      if (files === undefined && this.#options.hasRoomToRestore?.() === false)
-        await this.#options.machine.durable?.discard?.();
+      if (files === undefined && !incoming.hasRoomToRestore)
+        await stateMachine.durable?.discard?.();
       await this.#restore({ id, index }, files);
       return await this.#flush();
     }
     while (this.#index < index && !this.#isStopped) {
-      const range = { from: this.#index + 1, to: index, maxBytes };
+      const range = { from: this.#index + 1, to: index, maxBytes: raft.maxApplyBytes };
       const entries = await storedEntries(storage, range);
       if (entries === undefined) {
-        const received = await receiveState(index);
+        const received = await incoming.lostState.receive(index);
         return received && (await this.replace(received, index));
       }
       await this.#apply(entries);
@@ -278,7 +259,7 @@ export class Applier<Result> {
   }
 
   async #restore({ id, index }: ReceivedState, files?: AsyncIterable<Uint8Array>): Promise<void> {
-    const { machine, storage } = this.#options;
+    const { stateMachine: machine, storage } = this.#settings;
     let failure: unknown;
     // The error of the disk is the cause, whatever the state machine makes of it.
     const read = (progress?: Progress) =>
@@ -289,7 +270,12 @@ export class Applier<Result> {
         (cause) => (failure = cause),
         progress,
       );
-    if (files === undefined) this.progress = this.#options.progressOf?.(id);
+    if (files === undefined)
+      this.progress = new Progress(
+        this.#settings,
+        "restores a snapshot",
+        storage.snapshotBytes?.(id),
+      );
     try {
       const chunks = files ?? read(this.progress);
       await restoreBackup(machine, { chunks, logBytes: logBytesOf(id) }, read());
@@ -299,14 +285,14 @@ export class Applier<Result> {
     this.progress = undefined;
     if (failure !== undefined) throw storageError(failure);
     this.#index = index;
-    this.#options.onReplaced?.();
+    this.#node.onReplaced();
   }
 
   async #flush(): Promise<void> {
-    const { machine, flushing, notes } = this.#options;
+    const { parts, snapshots } = this.#node;
     // Only one flush runs at a time.
-    await flushing?.();
-    await machine.durable?.flush(this.#index, notes?.() ?? []);
+    await snapshots.taker.flushing;
+    await this.#settings.stateMachine.durable?.flush(this.#index, [parts.verifier.note]);
     this.#isReceived = false;
   }
 }

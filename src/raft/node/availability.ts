@@ -6,37 +6,35 @@
 
 import { majority } from "../core/quorum.ts";
 import { configurationOf } from "../core/state.ts";
-import type { RaftState } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";
 import { rejection } from "../errors.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
-import type { NodeContext } from "./context.ts";
-import type { Founder } from "./members/founding.ts";
 import { refusalError } from "./proposals.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
-import type { Repairs } from "./verification/repair.ts";
-import type { Verifier } from "./verification/verifier.ts";
+import type { Damage, Repairs } from "./repair.ts";
+import type { Settings } from "./options.ts";
+import type { Host } from "../parts/part.ts";
+import type { Parts } from "../parts/parts.ts";
 
-/** The parts of a node that can keep it from serving. */
-interface Parts {
-  readonly state: Readonly<RaftState>;
-  readonly leaderHint: () => LeaderHint | undefined;
-  readonly founder: Founder;
+/** The rest of the node, as far as it can keep the member from serving. */
+interface AvailabilityHost extends Pick<Host, "state" | "report"> {
+  readonly leaderHint: LeaderHint | undefined;
+  readonly parts: Parts;
   readonly snapshots: Snapshots;
-  readonly verifier: Verifier;
   readonly repairs: Repairs;
+  readonly damage: Damage;
   readonly supervisor: { readonly suspension: string | undefined } | undefined;
 }
 
 export class Availability {
   /** The reason why the node has stopped. `undefined` while it runs. */
   stopReason: RaftError | undefined;
-  readonly #context: NodeContext;
-  readonly #parts: Parts;
+  readonly #settings: Settings;
+  readonly #node: AvailabilityHost;
 
-  constructor(context: NodeContext, parts: Parts) {
-    this.#context = context;
-    this.#parts = parts;
+  constructor(settings: Settings, node: AvailabilityHost) {
+    this.#settings = settings;
+    this.#node = node;
   }
 
   /** Explains what this member waits for if it has no cluster yet, if its state is lost or wrong, or if the cluster has too few voters. */
@@ -45,8 +43,7 @@ export class Availability {
   }
 
   get #ownProblem(): string | undefined {
-    const { founder, snapshots } = this.#parts;
-    return founder.waitingFor ?? this.suspension ?? snapshots.waitingFor;
+    return this.suspension ?? this.#node.parts.waitingFor;
   }
 
   /**
@@ -54,25 +51,25 @@ export class Availability {
    * write then, because too few disks would have it. Only the leader's option `voters` counts, so the others assume the lowest value.
    */
   get #loneliness(): string | undefined {
-    if (this.#context.discover === undefined) return undefined;
-    const { state } = this.#parts;
+    if (this.#settings.discover === undefined) return undefined;
+    const { state } = this.#node;
     const { voters, votersOutgoing } = configurationOf(state);
     const count = Math.min(voters.length, votersOutgoing.length || Infinity);
-    const needed = majority(state.role === "leader" ? this.#context.voters : 3);
+    const needed = majority(state.role === "leader" ? this.#settings.voters : 3);
     if (count === 0 || count >= needed) return undefined;
     return `the cluster has only ${count === 1 ? "one voter" : `${count} voters`}, and serves clients when ${needed} instances have the data`;
   }
 
   /** Explains why this member is suspended, if it is. */
   get suspension(): string | undefined {
-    const { repairs, supervisor, verifier } = this.#parts;
-    return repairs.current?.waitingFor ?? supervisor?.suspension ?? verifier.quarantine;
+    const { repairs, supervisor, parts } = this.#node;
+    return repairs.current?.waitingFor ?? supervisor?.suspension ?? parts.verifier.quarantine;
   }
 
   /** Whether no leader should hand over to this member: its state is lost or damaged, is being repaired, or has differed in the last check. */
   get isUnfit(): boolean {
-    const { snapshots, verifier } = this.#parts;
-    const isWrong = verifier.differs || this.#context.damage.isFound;
+    const { snapshots, parts, damage } = this.#node;
+    const isWrong = parts.verifier.differs || damage.isFound;
     return isWrong || (this.suspension ?? snapshots.waitingFor) !== undefined;
   }
 
@@ -88,13 +85,15 @@ export class Availability {
   /** The error for a backup. A cluster with too few voters needs one most. */
   get backupError(): RaftError | undefined {
     if (this.stopReason !== undefined) return this.#stoppedError;
-    const { state, leaderHint } = this.#parts;
+    const { state } = this.#node;
     const why = this.#ownProblem;
     if (configurationOf(state).voters.length > 0) {
       if (why === undefined) return undefined;
       // A client that reaches only this member needs the name of the leader to be passed on.
       const isNamed = this.suspension !== undefined && state.role !== "leader";
-      return rejection("RAFT_NOT_LEADER", why, { leader: isNamed ? leaderHint() : undefined });
+      return rejection("RAFT_NOT_LEADER", why, {
+        leader: isNamed ? this.#node.leaderHint : undefined,
+      });
     }
     const text = `this member does not belong to a cluster yet: ${why ?? "it has just started"}`;
     return rejection("RAFT_NOT_ADMITTED", text);
@@ -103,8 +102,8 @@ export class Availability {
   /** The error for calls that only a leader accepts. `undefined` on a leader that may serve. */
   get notLeaderError(): RaftError | undefined {
     const { error } = this;
-    if (error !== undefined || this.#parts.state.role === "leader") return error;
-    return refusalError("not leader", this.#parts.leaderHint());
+    if (error !== undefined || this.#node.state.role === "leader") return error;
+    return refusalError("not leader", this.#node.leaderHint);
   }
 
   /** The error for a new repair, which a suspended member accepts. */
@@ -114,14 +113,14 @@ export class Availability {
 
   /** Lets a leader that may not serve hand over. It first waits for the answers of a majority, which show who can take over. */
   onTurn(): void {
-    const { state } = this.#parts;
+    const { state } = this.#node;
     const { leadership } = state;
     if (leadership === undefined || this.#ownProblem === undefined) return;
     // The machine knows best who has applied the command. A transfer to another member would block its decision.
-    if (this.#ownProblem === this.#parts.supervisor?.suspension) return;
+    if (this.#ownProblem === this.#node.supervisor?.suspension) return;
     if (leadership.transfer !== undefined || state.commitIndex < leadership.firstIndex) return;
     const target = successorOf(state, leadership)?.id;
-    if (target !== undefined) this.#context.report({ type: "transfer", target });
+    if (target !== undefined) this.#node.report({ type: "transfer", target });
   }
 
   get #stoppedError(): RaftError | undefined {

@@ -10,7 +10,7 @@ import { continueCrc } from "../codec/bytes.ts";
 import { decodeEntries, encodeEntries, EntryHeads } from "../codec/log-entries.ts";
 import type { Entry, LogIndex } from "../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
-import type { CapturedState } from "../interfaces/state-machine.ts";
+import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
@@ -18,14 +18,7 @@ import type { ExtendedMachine } from "../interfaces/extension.ts";
 type Batches = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;
 type Content = Pick<CapturedState, "chunks" | "logBytes">;
 
-/** The id of a first snapshot ends with this text and its `logBytes`, so that storages need not know about them. */
-export const LOG_MARK = "-log";
-
 const COMMANDS_PER_APPLY = 64;
-
-export function logBytesOf(snapshotId: string): number {
-  return Number(snapshotId.split(LOG_MARK)[1] ?? 0);
-}
 
 /** Reads the entries after the index `after`, up to `to`. With `endsAtDamage`, an unreadable entry is the end instead of an error. */
 export async function* entriesAfter(
@@ -91,7 +84,7 @@ export async function withEntries(
  * The entries are kept in memory during the restore, unless `again` yields the chunks of the backup a second time.
  */
 export async function restoreBackup(
-  machine: ExtendedMachine,
+  machine: StateMachine,
   { chunks, logBytes }: Content,
   again?: Content["chunks"],
 ): Promise<void> {
@@ -114,7 +107,7 @@ export async function restoreBackup(
       for (let at = 0; at < commands.length; at += COMMANDS_PER_APPLY)
         await machine.apply(commands.slice(at, at + COMMANDS_PER_APPLY));
     }
-    machine.extension?.onBackupApplied?.();
+    (machine as ExtendedMachine).extension?.onBackupApplied?.();
   } finally {
     await Promise.all([source.close(), second?.close()]);
   }

@@ -1,8 +1,7 @@
 /** Calls of a `RaftNode`: their options, the promise of one call, and promises that wait for the state of the node. */
 
 import type { LogIndex } from "../core/types.ts";
-import { isRaftError, RaftError } from "../errors.ts";
-import type { Outcome } from "../errors.ts";
+import { RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { onAbort } from "../util/scope.ts";
 import { abortSignal, oneOf, trueOrFalse } from "../util/check-options.ts";
@@ -143,29 +142,4 @@ export class Waiters {
     this.#ended = error;
     this.onTurn();
   }
-}
-
-/** Throws the error again with the outcome `"unknown"`. Use it for the failures of a call after its point of no return. */
-export function withUnknownOutcome(error: unknown): never {
-  if (!isRaftError(error)) throw error;
-  throw new RaftError(error.code, error.message, { outcome: "unknown", cause: error.cause });
-}
-
-/**
- * Calls `start` and settles like its result, or rejects with `RAFT_ABORTED` when `signal` aborts. An abort does not stop work that has
- * begun, so its outcome is then `"unknown"`.
- */
-export function abortable<Value>(
-  start: () => Promise<Value>,
-  signal: AbortSignal | undefined,
-): Promise<Value> {
-  if (signal === undefined) return start();
-  const errorWith = (known: Outcome) =>
-    new RaftError("RAFT_ABORTED", "the call was aborted", { outcome: known, cause: signal.reason });
-  if (signal.aborted) return Promise.reject(errorWith("rejected"));
-  return new Promise((resolve, reject) => {
-    void start()
-      .then(resolve, reject)
-      .finally(onAbort(signal, () => reject(errorWith("unknown"))));
-  });
 }

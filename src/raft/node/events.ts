@@ -9,7 +9,7 @@ import type { LeaderHint, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import { roleChannel, turnChannel } from "../util/diagnostics-channels.ts";
-import type { Driver } from "./driver.ts";
+import type { AnyDriver } from "./driver.ts";
 
 /** Events of a `RaftNode`. */
 export interface RaftNodeEvents {
@@ -41,16 +41,11 @@ export interface PastEvent {
 /** Number of changes that are remembered. */
 const MAX_PAST = 100;
 
-type EventDriver = Pick<
-  Driver<never, never, never>,
-  "raft" | "members" | "leaderHint" | "turns" | "proposals"
->;
-
 /** @internal */
 export class Events {
   readonly #emitter: EventEmitter<RaftNodeEvents>;
   readonly #clock: Clock;
-  readonly #driver: EventDriver;
+  readonly #driver: AnyDriver;
   // The state in the last events.
   #role: Role = "follower";
   #term: Term = 0;
@@ -63,7 +58,7 @@ export class Events {
   #turns = 0;
   #proposals = 0;
 
-  constructor(emitter: EventEmitter<RaftNodeEvents>, clock: Clock, driver: EventDriver) {
+  constructor(emitter: EventEmitter<RaftNodeEvents>, clock: Clock, driver: AnyDriver) {
     this.#emitter = emitter;
     this.#clock = clock;
     this.#driver = driver;

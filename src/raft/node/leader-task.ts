@@ -2,27 +2,15 @@
 
 import { format } from "../util/check-options.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
-import type { Driver } from "./driver.ts";
+import type { AnyDriver } from "./driver.ts";
 import { applyError } from "./failures.ts";
 import type { Settings } from "./options.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
 import type { ExtendedCluster } from "../interfaces/extension.ts";
 
-type TaskDriver = Pick<
-  Driver<unknown, never, unknown>,
-  | "raft"
-  | "members"
-  | "clocks"
-  | "submit"
-  | "submitRead"
-  | "report"
-  | "availability"
-  | "announcements"
->;
-
 export class LeaderTaskCaller {
   readonly #settings: Settings;
-  readonly #driver: TaskDriver;
+  readonly #driver: AnyDriver;
   /** When `whileLeading` was last called. */
   #calledAt = -Infinity;
   #calledInTerm = 0;
@@ -38,19 +26,19 @@ export class LeaderTaskCaller {
     failed: () => void (this.#isWaiting = false),
   };
 
-  constructor(settings: Settings, driver: TaskDriver) {
+  constructor(settings: Settings, driver: AnyDriver) {
     this.#settings = settings;
     this.#driver = driver;
   }
 
   /** Calls `whileLeading` if it is due. A leader has at least one turn per heartbeat interval, so a call is at most one interval late. */
   onTurn(): void {
-    const { raft, members, clocks } = this.#driver;
+    const { raft, members, parts } = this.#driver;
     const { leadership, lastApplied, now, currentTerm: term } = raft.state;
     const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
     const isDue =
       term > this.#calledInTerm || now >= this.#calledAt + this.#settings.raft.heartbeatIntervalMs;
-    if (!isReady || !isDue || this.#isWaiting || clocks.isAwaited) return;
+    if (!isReady || !isDue || this.#isWaiting || parts.clocks.isAwaited) return;
     // The state is wrong, or is being replaced.
     if (this.#driver.availability.waitingFor !== undefined) return;
     this.#calledAt = now;
@@ -60,29 +48,19 @@ export class LeaderTaskCaller {
       term,
       time: clusterTimeNow(raft.state, leadership),
       formatVersion: members.formatVersionOfAll(raft.state),
-      wallTime: clocks.agreedTime(),
+      wallTime: parts.clocks.agreedTime(),
       logger: this.#settings.logger,
-      members: this.#driver.announcements.membersOf(leadership),
+      members: parts.announcements.membersOf(leadership),
       hurry: () => void (this.#isHurried = true),
       wake: () => {
         this.#calledAt = -Infinity;
         this.#driver.report({ type: "tick" });
       },
-      read: (query) => this.#read(query),
+      read: (query) => this.#driver.read(query, "local"),
     });
     if (command === undefined) return;
     this.#isWaiting = true;
     this.#driver.submit(command, this.#handler, 0);
-  }
-
-  #read(query: never): Promise<unknown> {
-    return new Promise((resolve, reject) => {
-      const handler: CompletionHandler<unknown> = {
-        completed: (_, __, answer) => resolve(answer),
-        failed: (_, error) => reject(error),
-      };
-      this.#driver.submitRead({ query, handler, requestId: 0 }, "local");
-    });
   }
 
   #call(cluster: ExtendedCluster): Uint8Array | undefined {

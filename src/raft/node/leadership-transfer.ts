@@ -9,37 +9,25 @@ import { configurationOf } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import { format } from "../util/check-options.ts";
-import { NodeCall, withUnknownOutcome } from "./call.ts";
-import type { Driver } from "./driver.ts";
+import { NodeCall } from "./call.ts";
+import type { AnyDriver } from "./driver.ts";
 import type { Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import type { Waiters } from "./call.ts";
-import { Scope } from "../util/scope.ts";
+import { Scope, withUnknownOutcome } from "../util/scope.ts";
 import type { Supervised } from "../interfaces/extension.ts";
-import { isMajority } from "./verification/verdict.ts";
+import { isMajority } from "../parts/verification/verdict.ts";
 
 /** Election timeouts for which a member that stops waits for its comparison, and for its snapshot to begin. */
 const STOP_TIMEOUTS = { comparison: 4, snapshot: 60 };
 
-type TransferDriver = Pick<
-  Driver<never, never, never>,
-  | "raft"
-  | "availability"
-  | "turns"
-  | "report"
-  | "submitRead"
-  | "proposals"
-  | "verifier"
-  | "saveLast"
->;
-
 export class LeadershipTransfer {
   readonly #settings: Settings;
-  readonly #driver: TransferDriver;
+  readonly #driver: AnyDriver;
   readonly #waiters: Waiters;
   #isComparedSinceStart: (() => boolean) | undefined;
 
-  constructor(settings: Settings, driver: TransferDriver, waiters: Waiters) {
+  constructor(settings: Settings, driver: AnyDriver, waiters: Waiters) {
     this.#settings = settings;
     this.#driver = driver;
     this.#waiters = waiters;
@@ -120,9 +108,10 @@ export class LeadershipTransfer {
    * together need it for their comparison. `limit` ends all but the hand-over. Never rejects.
    */
   async retire(machine: Supervised, limit: Scope): Promise<void> {
-    const { verifier, raft } = this.#driver;
-    const lacksMajority = () => !isMajority(configurationOf(raft.state), verifier.checks.present);
-    const isDeserted = () => verifier.checks.present.length <= 1;
+    const { raft } = this.#driver;
+    const { checks } = this.#driver.parts.verifier;
+    const lacksMajority = () => !isMajority(configurationOf(raft.state), checks.present);
+    const isDeserted = () => checks.present.length <= 1;
     const handOver = async (): Promise<void> => {
       if (this.hasSuccessor) await this.#attempt(() => this.leave(), isDeserted);
     };
@@ -160,22 +149,23 @@ export class LeadershipTransfer {
     if (machine.doubt === undefined) await this.#isCurrent(signal);
     const { lastIndex } = state.log;
     await this.#waiters.until(signal, () => state.lastApplied >= lastIndex || undefined);
-    const isCompared = this.#driver.verifier.comparison();
+    const isCompared = this.#driver.parts.verifier.comparison();
     await this.#waiters.until(signal, () => isCompared() || undefined);
   }
 
   /** Resolves with the reason why no snapshot was saved, or with `""` if the disk has all commands in one. */
   async #save(machine: Supervised, limit: Scope): Promise<string> {
-    const { availability, verifier, raft } = this.#driver;
+    const { availability, parts, raft } = this.#driver;
     const { changedAt } = machine;
     if (changedAt <= raft.state.snapshot.lastIncluded.index) return "";
     const giveUpAt =
       raft.state.now + STOP_TIMEOUTS.snapshot * this.#settings.raft.electionTimeoutMs;
     return await this.#waiters.until(limit.signal, () => {
       const obstacle =
-        machine.doubt ?? (verifier.isDisputed ? "the members differ" : availability.suspension);
+        machine.doubt ??
+        (parts.verifier.isDisputed ? "the members differ" : availability.suspension);
       if (obstacle !== undefined) return obstacle;
-      const step = this.#driver.saveLast(changedAt);
+      const step = this.#driver.snapshots.saveLast(changedAt);
       if (step === "refused") return machine.unfit ?? "the disk has no room";
       if (step === "due" && raft.state.now > giveUpAt) return "its state is busy";
       return step === "saved" ? "" : undefined;
@@ -186,7 +176,8 @@ export class LeadershipTransfer {
   async ready(signal: AbortSignal | undefined): Promise<void> {
     await this.#catchUp(signal);
     if (this.#settings.extension.supervised === undefined) return;
-    const { verifier, availability } = this.#driver;
+    const { parts, availability } = this.#driver;
+    const { verifier } = parts;
     const isCompared = (this.#isComparedSinceStart ??= verifier.comparison());
     const agrees = () => isCompared() && !verifier.differs && availability.error === undefined;
     await this.#waiters.until(signal, () => agrees() || undefined);

@@ -46,19 +46,12 @@ import {
   describeObstacle,
   introductionOf,
   otherStateMachine,
-} from "./members/peer-addresses.ts";
-import type { Driver } from "./driver.ts";
+} from "../parts/peer-addresses.ts";
+import type { AnyDriver } from "./driver.ts";
 import type { Settings } from "./options.ts";
 import { refusalError } from "./proposals.ts";
-import { withUnknownOutcome } from "./call.ts";
 import type { Waiters } from "./call.ts";
-import { Scope } from "../util/scope.ts";
-
-/** The parts of a `Driver` that are used here. */
-type MembersDriver = Pick<
-  Driver<never, never, never>,
-  "raft" | "members" | "leaderHint" | "availability" | "onPeer" | "requestChange"
->;
+import { Scope, withUnknownOutcome } from "../util/scope.ts";
 
 const changeRules = {
   add: listOfItems((name, value) =>
@@ -77,10 +70,10 @@ function listOfItems(rule: (name: string, value: unknown) => readonly string[]) 
 
 export class Membership {
   readonly #settings: Settings;
-  readonly #driver: MembersDriver;
+  readonly #driver: AnyDriver;
   readonly #waiters: Waiters;
 
-  constructor(settings: Settings, driver: MembersDriver, waiters: Waiters) {
+  constructor(settings: Settings, driver: AnyDriver, waiters: Waiters) {
     this.#settings = settings;
     this.#driver = driver;
     this.#waiters = waiters;
@@ -397,11 +390,11 @@ function checkChange(change: MemberChange): void {
 /** Stops a member that its cluster has removed. */
 export class Removal {
   readonly #settings: Settings;
-  readonly #driver: Pick<Driver<never, never, never>, "raft">;
+  readonly #driver: AnyDriver;
   /** When this member first knew that it was removed. */
   #removedAt: number | undefined;
 
-  constructor(settings: Settings, driver: Pick<Driver<never, never, never>, "raft">) {
+  constructor(settings: Settings, driver: AnyDriver) {
     this.#settings = settings;
     this.#driver = driver;
   }

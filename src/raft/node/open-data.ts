@@ -4,10 +4,10 @@ import { activeConfiguration, membersOf } from "../core/membership.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 import { damageOf } from "./failures.ts";
-import { refuseForeignState } from "./members/founding.ts";
-import { idOf } from "./members/peer-addresses.ts";
+import { refuseForeignState } from "../parts/founding.ts";
+import { idOf } from "../parts/peer-addresses.ts";
 import type { Settings } from "./options.ts";
-import { VERIFIER_NOTE } from "./verification/verifier.ts";
+import { VERIFIER_NOTE } from "../parts/verification/verifier.ts";
 
 /** The data that a member has found at its start. */
 export interface OpenedMember extends OpenedStorage {

@@ -27,16 +27,17 @@ import {
 } from "../util/check-options.ts";
 import type { Defaulted, Rules } from "../util/check-options.ts";
 import type { Storage } from "../interfaces/storage.ts";
-import type { Transport } from "../interfaces/transport.ts";
+import type { Discover, Transport } from "../interfaces/transport.ts";
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { silentLogger, throttled, warnOfJsonBug } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
-import type { ExtendedMachine, Extension, MachineLoad } from "../interfaces/extension.ts";
+import type { ExtendedMachine } from "../interfaces/extension.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import type { Bounds } from "../util/bounds.ts";
+import type { PartSettings } from "../parts/part.ts";
 
 /**
  * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log must also grow
@@ -77,15 +78,6 @@ type Timing = "electionTimeoutMs" | "heartbeatIntervalMs" | "leaderGraceMs";
 
 /** Options of the core that few programs need; see `RaftOptions`. */
 export type RaftTuning = Defaulted<Omit<RaftOptions, "id" | "seed" | Timing>>;
-
-/**
- * Says where the instances of a cluster are: a `host:port` whose name has the addresses of all instances, a list of such addresses, or a
- * function that returns the addresses. The function is called once a second while there is no leader, and has two seconds to answer.
- */
-export type Discover =
-  | string
-  | readonly string[]
-  | ((signal: AbortSignal) => readonly string[] | Promise<readonly string[]>);
 
 /** Options of a member, without those for its clients. */
 export interface MemberOptions<
@@ -159,40 +151,19 @@ export interface MemberOptions<
   readonly bounds?: Bounds;
 }
 
-/** All options with their defaults, checked. */
-export interface Settings<Result = unknown, Query = unknown, Answer = unknown> {
-  readonly load: MachineLoad;
-  readonly raft: RaftOptions;
-  /** Name of this member. `raft.id` is incomplete until the storage is open, because it contains the store id. */
-  readonly name: string;
-  readonly address: string;
-  /** The addresses in the option `members`, by name. Empty if this member joins a cluster. */
-  readonly addresses: ReadonlyMap<string, string>;
-  /** The addresses in the option `join`. */
-  readonly join: readonly string[];
-  readonly discover: Discover | undefined;
-  readonly voters: number;
-  /** `""` if this member has no zone. */
-  readonly zone: string;
-  readonly ephemeralDisk: boolean;
+/** All options with their defaults, checked. @internal */
+export interface Settings<
+  Result = unknown,
+  Query = unknown,
+  Answer = unknown,
+> extends PartSettings {
+  readonly stateMachine: ExtendedMachine<Result, Query, Answer>;
   readonly clusterId: string;
   readonly newStoreId: string;
-  readonly stateMachine: ExtendedMachine<Result, Query, Answer>;
-  /** The extension of the state machine, or an empty one. */
-  readonly extension: Extension;
-  readonly stateMachineName: string;
-  /** The highest format version that the state machine supports. */
-  readonly formatVersion: number;
   readonly whileLeading: LeaderTask;
-  readonly storage: Storage;
-  readonly transport: Transport;
   readonly snapshot: SnapshotPolicy;
-  readonly verifyEveryMs: number;
   readonly limits: NodeLimits;
   readonly bounds: Bounds;
-  readonly logger: Logger;
-  readonly clock: Clock;
-  readonly random: () => number;
 }
 
 const defaultSnapshotPolicy: SnapshotPolicy = {
@@ -302,7 +273,7 @@ const rules: Rules = {
   tuning: group(tuningRules),
 };
 
-/** Checks the options and adds the defaults. Throws `RAFT_INVALID_OPTION` with a list of all problems. */
+/** Checks the options and adds the defaults. Throws `RAFT_INVALID_OPTION` with a list of all problems. @internal */
 export function settingsOf<Result, Query, Answer>(
   options: MemberOptions<Result, Query, Answer>,
 ): Settings<Result, Query, Answer> {

@@ -18,7 +18,6 @@ import { repeated, Wait } from "../interfaces/waiting.ts";
 import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
-import type { TimeSlice } from "./applier.ts";
 import { atLimit } from "../util/bounds.ts";
 import { Line, Shares, SHED, Shedder } from "../util/load-shedding.ts";
 import type { Patience } from "../util/load-shedding.ts";
@@ -65,9 +64,10 @@ interface ReadHooks {
   readonly onWake: () => void;
   readonly agreedTime?: AgreedTime;
   /** Leaves the remaining queries to the next turn if they are slow. */
-  readonly slice?: TimeSlice;
+  readonly slice?: { readonly isOver: boolean; begin(): void };
 }
 
+/** @internal */
 export class Reads<Query, Answer> {
   readonly #machine: Pick<ExtendedMachine<unknown, Query, Answer>, "query">;
   readonly #maxReads: number;

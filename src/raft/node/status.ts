@@ -12,14 +12,14 @@ import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { Verification } from "../interfaces/verification.ts";
-import type { Driver } from "./driver.ts";
-import { describeObstacle } from "./members/peer-addresses.ts";
-import type { Settings } from "./options.ts";
+import type { AnyDriver } from "./driver.ts";
+import { describeObstacle } from "../parts/peer-addresses.ts";
+import type { NodeLimits, Settings, SnapshotPolicy } from "./options.ts";
 import type { RaftOptions } from "../core/options.ts";
 import { version } from "../util/version.ts";
 import type { PastEvent } from "./events.ts";
 import { isStalled, toleranceOf } from "../core/health.ts";
-import { logEndOf } from "./members/survivors.ts";
+import { logEndOf } from "./survivors.ts";
 import type { NodeId, TermRun } from "../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
 
@@ -59,15 +59,18 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   readonly verification: Verification | undefined;
 }
 
-/** Result of `RaftNode.diagnostics`: plain data without commands, and without the state of the state machine. Any release can change it. */
+/** Result of `RaftNode.diagnostics`: plain data without commands, and without the state of the state machine. Any version can change it. */
 export interface Diagnostics {
   /** Version of this package. */
   readonly version: string;
   /** Version of Node, and the operating system. */
   readonly runtime: string;
   readonly status: NodeStatus;
-  readonly options: Pick<Settings, "snapshot" | "limits" | "formatVersion"> &
-    Omit<RaftOptions, "id" | "seed">;
+  readonly options: Omit<RaftOptions, "id" | "seed"> & {
+    readonly snapshot: SnapshotPolicy;
+    readonly limits: NodeLimits;
+    readonly formatVersion: number;
+  };
   /** The last changes of the role, the leader and the members, oldest first. */
   readonly events: readonly PastEvent[];
 }
@@ -75,34 +78,13 @@ export interface Diagnostics {
 const CAUSES = "Check whether the network loses large packets (MTU), and whether a disk hangs";
 
 /** @internal */
-export function statusOf(
-  driver: Pick<
-    Driver<never, never, never>,
-    | "raft"
-    | "space"
-    | "progress"
-    | "clocks"
-    | "members"
-    | "leaderHint"
-    | "announcements"
-    | "availability"
-    | "verifier"
-    | "discovery"
-  >,
-  {
-    address,
-    clusterId,
-    name,
-    stateMachineName,
-    storage,
-  }: Pick<Settings, "address" | "clusterId" | "name" | "stateMachineName" | "storage">,
-): NodeStatus {
+export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
+  const { address, clusterId, name, stateMachineName, storage } = settings;
   const { configuration, votedFor, leader, peers, waitsFor, ...status } = driver.raft.status();
-  const healing = driver.discovery?.healing;
+  const { announcements, clocks, discovery, space, verifier } = driver.parts;
+  const healing = discovery?.healing;
   const outside =
-    driver.discovery === undefined
-      ? `add ${name} to the cluster`
-      : "it is joining the cluster again";
+    discovery === undefined ? `add ${name} to the cluster` : "it is joining the cluster again";
   return {
     ...status,
     id: name,
@@ -115,8 +97,8 @@ export function statusOf(
     stateMachine: stateMachineName,
     address,
     members: driver.members.list(configuration, peers, (id) => ({
-      space: driver.space.levelOf(id),
-      clockErrorMs: driver.clocks.errorOf(id),
+      space: space.levelOf(id),
+      clockErrorMs: clocks.errorOf(id),
       ...(healing && {
         zone: healing.reportOf(id)?.zone || undefined,
         isLeaving: healing.reportOf(id)?.leavingMs !== undefined,
@@ -125,19 +107,20 @@ export function statusOf(
     waitingFor:
       driver.availability.waitingFor ??
       whyNoLeader(driver.raft.state) ??
-      driver.announcements.waitingFor ??
+      announcements.remark ??
       (waitsFor && describeObstacle(waitsFor)) ??
-      driver.discovery?.waitingFor ??
+      discovery?.remark ??
       (isOutside(driver.raft.state) ? outside : undefined),
     progress: driver.progress,
     tolerance: toleranceOf(driver.raft.state),
     leaderHint: driver.leaderHint,
     disk: storage.diskUsage,
-    space: storage.diskUsage && driver.space.level,
-    verification: driver.verifier.last,
+    space: storage.diskUsage && space.level,
+    verification: verifier.last,
   };
 }
 
+/** @internal */
 export function diagnosticsOf(
   { raft, snapshot, limits, formatVersion }: Settings,
   status: NodeStatus,

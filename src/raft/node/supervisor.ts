@@ -6,16 +6,16 @@ import type { Raft } from "../core/raft.ts";
 import { configurationOf } from "../core/state.ts";
 import type { Entry, NodeId } from "../core/types.ts";
 import type { Supervised } from "../interfaces/extension.ts";
-import { needsSnapshot } from "./announcements.ts";
-import type { Announcements } from "./announcements.ts";
-import type { Members } from "./members/peer-addresses.ts";
+import { needsSnapshot } from "../parts/announcements.ts";
+import type { Members } from "../parts/peer-addresses.ts";
 import type { Settings } from "./options.ts";
 import type { Proposals } from "./proposals.ts";
+import type { Parts } from "../parts/parts.ts";
 
 interface SupervisedNode<Result> {
   readonly raft: Raft;
   readonly members: Members;
-  readonly announcements: Announcements;
+  readonly parts: Parts;
   readonly proposals: Proposals<Result>;
 }
 
@@ -67,24 +67,20 @@ export class Supervisor<Result> {
     return leadership !== undefined && term === currentTerm && index > lastApplied;
   }
 
-  /** Makes the next turn decide, because a member has reported something. */
-  onNews(): void {
-    this.#decideAt = -Infinity;
-  }
-
   /** Appends a decision if one is due. Returns whether the queued commands must wait for a later turn. */
   lead(now: number, mayDecide: boolean): boolean {
-    const { raft, members, announcements } = this.#node;
+    const { raft, members, parts } = this.#node;
     const { leadership, lastApplied, currentTerm: term } = raft.state;
     if (leadership === undefined) return (this.#hasHeld = false);
     this.#hasHeld = this.#machine.holdsCommands || this.#isDeciding;
-    const isDue = this.#hasHeld || now >= this.#decideAt;
+    const isDue = this.#hasHeld || parts.announcements.hasNews || now >= this.#decideAt;
     if (!mayDecide || !isDue || this.#isDeciding || lastApplied < leadership.firstIndex)
       return this.#hasHeld;
+    parts.announcements.hasNews = false;
     this.#decideAt = now + raft.state.options.heartbeatIntervalMs;
     const time = clusterTimeNow(raft.state, leadership);
     const cluster = { term, time, formatVersion: members.formatVersionOfAll(raft.state) };
-    const led = announcements.membersOf(leadership);
+    const led = parts.announcements.membersOf(leadership);
     const decision = led && this.#machine.decide(cluster, led);
     if (decision === undefined) return this.#hasHeld;
     const command = this.#settings.extension.encodeCommand?.(decision, true) ?? decision;

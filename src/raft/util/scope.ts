@@ -1,5 +1,8 @@
 /** Cancellation: work that ends with a signal, after a time, or on request. */
 
+import { isRaftError, RaftError } from "../errors.ts";
+import type { Outcome } from "../errors.ts";
+
 /** The part of a `Clock` that a scope needs. `AbortSignal.timeout` would always use the clock of the machine. */
 interface Timers {
   setTimer(delayMs: number, callback: () => void): { cancel(): void };
@@ -156,3 +159,28 @@ class AbortListeners {
 }
 
 const listenersOf = new WeakMap<AbortSignal, AbortListeners>();
+
+/** Throws the error again with the outcome `"unknown"`. Use it for the failures of a call after its point of no return. */
+export function withUnknownOutcome(error: unknown): never {
+  if (!isRaftError(error)) throw error;
+  throw new RaftError(error.code, error.message, { outcome: "unknown", cause: error.cause });
+}
+
+/**
+ * Calls `start` and settles like its result, or rejects with `RAFT_ABORTED` when `signal` aborts. An abort does not stop work that has
+ * begun, so its outcome is then `"unknown"`.
+ */
+export function abortable<Value>(
+  start: () => Promise<Value>,
+  signal: AbortSignal | undefined,
+): Promise<Value> {
+  if (signal === undefined) return start();
+  const errorWith = (known: Outcome) =>
+    new RaftError("RAFT_ABORTED", "the call was aborted", { outcome: known, cause: signal.reason });
+  if (signal.aborted) return Promise.reject(errorWith("rejected"));
+  return new Promise((resolve, reject) => {
+    void start()
+      .then(resolve, reject)
+      .finally(onAbort(signal, () => reject(errorWith("unknown"))));
+  });
+}

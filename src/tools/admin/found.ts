@@ -2,7 +2,7 @@
 
 import type { CapturedState } from "../../raft/interfaces/state-machine.ts";
 import type { Storage } from "../../raft/interfaces/storage.ts";
-import { foundFrom } from "../../raft/node/members/first-snapshot.ts";
+import { foundFrom } from "../../raft/parts/first-snapshot.ts";
 import { withEntries } from "../../raft/node/backup-log.ts";
 import { encodeSessionCommand } from "../../raft/protocol/sessions.ts";
 import { oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";

@@ -7,13 +7,13 @@ import type { MemberClient, RemoteStatus } from "../../raft/client/index.ts";
 import { isRaftError, messageOf, RaftError, storageFailure } from "../../raft/errors.ts";
 import type { CapturedState, StateMachine } from "../../raft/interfaces/state-machine.ts";
 import type { Storage, StorageIdentity } from "../../raft/interfaces/storage.ts";
-import { idOf } from "../../raft/node/members/peer-addresses.ts";
+import { idOf } from "../../raft/parts/peer-addresses.ts";
 import {
   backupOfStorage,
   mostRecent,
   mostRecentCopy,
   withLatestLog,
-} from "../../raft/node/members/survivors.ts";
+} from "../../raft/node/survivors.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
 import { LogStorage } from "../../raft/storage/log/storage.ts";
 import { removeAtExit, rm } from "../../raft/util/folders.ts";

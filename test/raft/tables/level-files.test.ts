@@ -6,7 +6,7 @@ import { join } from "node:path";
 import koffi from "koffi";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { backupOfStorage } from "../../../src/raft/node/members/survivors.ts";
+import { backupOfStorage } from "../../../src/raft/node/survivors.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { checkManifest, checkTableFile } from "../../../src/raft/tables/level-check.ts";

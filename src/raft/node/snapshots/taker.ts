@@ -6,14 +6,15 @@
 
 import type { Input } from "../../core/ready.ts";
 import type { Entry, LogIndex } from "../../core/types.ts";
-import type { DurableState } from "../../interfaces/state-machine.ts";
+import type { DurableState, StateMachine } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
 import { randomHex } from "../../util/random.ts";
-import { snapshotChunks } from "./chunks.ts";
-import type { NodeContext } from "../context.ts";
-import { isFull } from "../disk-space.ts";
-import type { SnapshotPolicy } from "../options.ts";
+import { isFull } from "../../parts/disk-space.ts";
+import type { Settings, SnapshotPolicy } from "../options.ts";
 import { atLimit } from "../../util/bounds.ts";
+import { applyError } from "../failures.ts";
+import type { SnapshotHost } from "./host.ts";
+import { inChunks } from "../../interfaces/storage.ts";
 
 /**
  * After a large snapshot, the next one is taken when the log has grown by four times its size. So snapshots are
@@ -51,8 +52,50 @@ interface Taking {
 }
 
 /** Returns a unique id for a snapshot at `index`. */
-export function snapshotId(index: LogIndex, { random }: Pick<NodeContext, "random">): string {
+export function snapshotId(index: LogIndex, { random }: Pick<Settings, "random">): string {
   return `${index}-${randomHex(random)}`;
+}
+
+/**
+ * Yields the state at `index` in chunks. The machine must be idle when the first chunk is requested, because it captures its state then.
+ * Later commands are applied while the other chunks are read.
+ *
+ * Ends early when `isWanted` returns false, so the caller must check that before it uses a chunk. An
+ * error of the state machine becomes `RAFT_APPLY_FAILED`, or is ignored if the snapshot is no longer wanted.
+ */
+export function snapshotChunks(
+  machine: Pick<StateMachine, "snapshot">,
+  index: LogIndex,
+  isWanted: () => boolean,
+  maxBytes?: number,
+): AsyncGenerator<Uint8Array, void> {
+  async function* whileWanted(): AsyncGenerator<Uint8Array> {
+    try {
+      for await (const bytes of bytesOf(machine)) {
+        if (!isWanted()) return;
+        yield bytes;
+      }
+    } catch (cause) {
+      if (isWanted())
+        throw applyError(`the state machine cannot take a snapshot at ${index}`, cause);
+    }
+  }
+  return inChunks(whileWanted(), maxBytes);
+}
+
+/** Yields the output of `machine.snapshot()`. Throws a `TypeError` for a value that is not a `Uint8Array`. */
+export async function* bytesOf(
+  machine: Pick<StateMachine, "snapshot">,
+): AsyncGenerator<Uint8Array> {
+  for await (const bytes of machine.snapshot()) {
+    // Other values may have no length. They would be ignored, and the log would be compacted although the snapshot is
+    // incomplete.
+    if (!(bytes instanceof Uint8Array)) {
+      const kind = Object.prototype.toString.call(bytes).slice("[object ".length, -1);
+      throw new TypeError(`snapshot() must yield Uint8Array, got ${kind}: encode it first`);
+    }
+    yield bytes;
+  }
 }
 
 export class SnapshotTaker {
@@ -61,7 +104,8 @@ export class SnapshotTaker {
   /** Whether the node is about to stop. It then drops a snapshot that would change a value, because the log still gives the right one. */
   isLast = false;
   #wasUnfit = false;
-  readonly #context: NodeContext;
+  readonly #settings: Settings;
+  readonly #node: SnapshotHost;
   readonly #marks: LogMarks;
   /** Position of the last snapshot that was taken or restored. */
   #taken: Mark = { index: 0, bytes: 0 };
@@ -79,11 +123,12 @@ export class SnapshotTaker {
   #lackedRoom = false;
   #tookMs = 0;
 
-  constructor(context: NodeContext) {
-    this.#context = context;
-    this.#marks = new LogMarks(context.snapshot);
+  constructor(settings: Settings, node: SnapshotHost) {
+    this.#settings = settings;
+    this.#node = node;
+    this.#marks = new LogMarks(settings.snapshot);
     this.#flushShare = this.#randomShare();
-    this.#endedAt = context.clock.now();
+    this.#endedAt = settings.clock.now();
   }
 
   /**
@@ -104,10 +149,10 @@ export class SnapshotTaker {
    * the memory.
    */
   get pause(): Promise<unknown> | undefined {
-    const { durable } = this.#context.stateMachine;
+    const { durable } = this.#settings.stateMachine;
     if (durable === undefined || this.flushing === undefined) return undefined;
     const bytes = Math.max(this.#commandBytes, this.#unflushedBytes(durable));
-    const { unflushedBytes } = this.#context.bounds;
+    const { unflushedBytes } = this.#settings.bounds;
     return atLimit("unflushedBytes", bytes > unflushedBytes) ? this.flushing : undefined;
   }
 
@@ -148,8 +193,8 @@ export class SnapshotTaker {
    * Returns the index up to which to compact. If space is low, the log keeps fewer old entries, but keeps those that a follower needs next.
    */
   #cut(): LogIndex {
-    const { space } = this.#context;
-    const { supervised } = this.#context.extension;
+    const { space } = this.#node.parts;
+    const { supervised } = this.#settings.extension;
     // Without the first entry, a new member gets the present state instead of the old commands.
     const usual = Math.max(this.#marks.cut(), supervised ? supervised.snapshotThrough || 1 : 0);
     if (!space.isMeasured) return usual;
@@ -158,17 +203,17 @@ export class SnapshotTaker {
 
   /** Whether a snapshot is due in order to free disk space. */
   #savesSpace(entries: number): boolean {
-    const { space, stateMachine } = this.#context;
+    const { space } = this.#node.parts;
     if (!space.isMeasured) return false;
     const bytes = this.#commandBytes + entries * ENTRY_HEADER_BYTES;
     if (bytes >= this.#flushShare * space.logBytes) return true;
-    if (stateMachine.durable === undefined)
+    if (this.#settings.stateMachine.durable === undefined)
       return isFull(space.level) && this.#ageMs >= URGENT_SNAPSHOT_MS;
     return this.#ageMs >= this.#flushShare * (space.level === "ok" ? FLUSH_MS : URGENT_FLUSH_MS);
   }
 
   get #ageMs(): number {
-    return this.#context.clock.now() - this.#endedAt;
+    return this.#settings.clock.now() - this.#endedAt;
   }
 
   /** Size in bytes of all entries so far. Only differences are meaningful. */
@@ -188,32 +233,32 @@ export class SnapshotTaker {
   }
 
   #randomShare(): number {
-    return MIN_FLUSH_SHARE + (1 - MIN_FLUSH_SHARE) * this.#context.random();
+    return MIN_FLUSH_SHARE + (1 - MIN_FLUSH_SHARE) * this.#settings.random();
   }
 
   #isPossible(): boolean {
     // Each turn asks, also those that only answer reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    return this.#context.extension.supervised?.doubt === undefined;
+    return this.#settings.extension.supervised?.doubt === undefined;
   }
 
   /** Whether the state machine asks for an early snapshot. It gets none that would change a value, because the log still gives the right one. */
   #isAsked(): boolean {
-    const { unfit, snapshotThrough = 0 } = this.#context.extension.supervised ?? {};
+    const { unfit, snapshotThrough = 0 } = this.#settings.extension.supervised ?? {};
     if (snapshotThrough <= this.#taken.index || unfit !== undefined) return false;
     return this.#ageMs >= REST * this.#tookMs;
   }
 
   #isDue(): boolean {
-    const { snapshot, stateMachine, bounds } = this.#context;
+    const { snapshot, stateMachine, bounds } = this.#settings;
     const entries = this.#marks.end.index - this.#taken.index;
     if (this.isForced || this.#savesSpace(entries)) return true;
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
-    const factor = this.#context.isDisputed() ? DISPUTE_FACTOR : 1;
+    const factor = this.#node.parts.verifier.isDisputed ? DISPUTE_FACTOR : 1;
     // Commands wait for the snapshot of a large definition, so its members should take turns.
-    const stagger = this.#context.load.graceMs === 0 ? 1 : this.#flushShare;
+    const stagger = this.#settings.load.graceMs === 0 ? 1 : this.#flushShare;
     const share = durable === undefined ? factor * stagger : this.#flushShare;
     const isLong =
       atLimit("everyEntries", entries >= share * snapshot.everyEntries) ||
@@ -237,15 +282,16 @@ export class SnapshotTaker {
     this.#taken = this.#marks.end;
     this.#lackedRoom = false;
     this.isForced = false;
-    const { stateMachine, extension, storage, space, clock } = this.#context;
-    const id = snapshotId(index, this.#context);
+    const { stateMachine, extension, storage, clock } = this.#settings;
+    const { space, verifier } = this.#node.parts;
+    const id = snapshotId(index, this.#settings);
     const startedAt = clock.now();
     const taking = { isWanted: true };
     this.#taking = taking;
     try {
       if (stateMachine.durable !== undefined) {
         this.#flushShare = this.#randomShare();
-        await (this.flushing = stateMachine.durable.flush(index, this.#context.notes()));
+        await (this.flushing = stateMachine.durable.flush(index, [verifier.note]));
         return taking.isWanted ? { type: "snapshotTaken", id, index, time, compactTo } : undefined;
       }
       let chunk = 0;

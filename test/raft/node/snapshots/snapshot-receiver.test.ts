@@ -1,11 +1,13 @@
 /** Tests of `SnapshotReceiver` with chunks that arrive late or out of order. */
 
 import { expect, test } from "vitest";
-import { SnapshotReceiver } from "../../../../src/raft/node/snapshots/transfer.ts";
+import { SnapshotReceiver } from "../../../../src/raft/node/snapshots/incoming.ts";
 import { memoryStorage } from "../../../../src/raft/storage/memory.ts";
 import type { PeerMessage, SnapshotChunk } from "../../../../src/raft/interfaces/transport.ts";
 import { snapshotAt } from "../../core/support/say.ts";
 import { BOUNDS } from "../../../../src/raft/util/bounds.ts";
+import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
+import { silentLogger } from "../../../../src/raft/util/logging.ts";
 
 function chunkOf(index: number, chunk: number, term = 3): SnapshotChunk {
   const snapshot = snapshotAt([2, index]);
@@ -19,21 +21,22 @@ async function answersTo(...chunks: readonly SnapshotChunk[]): Promise<readonly 
   await storage.open({ clusterId: "c", name: "b", stateMachine: "m", newStoreId: "s" });
   const answers: string[] = [];
   const staging: Promise<unknown>[] = [];
-  const context = {
+  const settings = {
     bounds: BOUNDS,
     storage,
+    clock: systemClock,
+    logger: silentLogger,
     transport: {
       send: (message: PeerMessage) => {
         if (message.type === "SnapshotChunkResponse")
           answers.push(`${message.snapshotId.split("-").at(-1)}: ${message.next}`);
       },
     },
-    track: (task: Promise<unknown>) => void staging.push(task),
   };
-  const receiver = new SnapshotReceiver(context, {
-    onComplete: () => undefined,
-    drop: (id) => void staging.push(storage.dropSnapshot(id)),
-  });
+  const track = (task: Promise<unknown>): void => void staging.push(task);
+  const node = { track, parts: { space: { canReceive: () => true } } };
+  const stored = { drop: (id: string) => track(storage.dropSnapshot(id)) };
+  const receiver = new SnapshotReceiver(settings as never, node as never, { stored } as never);
   for (const chunk of chunks) {
     const handle = (): void => receiver.onChunk(chunk, handle);
     handle();

@@ -1,0 +1,299 @@
+/**
+ * Replaces a running member's state with another member's state. The log, the term and the vote stay, so the member goes on voting and
+ * storing entries. It applies nothing and answers no clients in the meantime. Until the new state has arrived, a failure changes nothing.
+ */
+
+import { nameOf } from "../core/founding.ts";
+import { membersOf } from "../core/membership.ts";
+import { clusterUidOf, configurationOf } from "../core/state.ts";
+import type { RaftState } from "../core/state.ts";
+import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
+import type { Repaired, Verification } from "../interfaces/verification.ts";
+import { format } from "../util/check-options.ts";
+import type { Applier } from "./applier.ts";
+import { bytesOf } from "./snapshots/taker.ts";
+import { inChunks } from "../interfaces/storage.ts";
+import type { Snapshots } from "./snapshots/snapshots.ts";
+import type { Sources } from "./snapshots/incoming.ts";
+import { verdictFor } from "../parts/verification/verdict.ts";
+import type { Progress } from "../core/progress.ts";
+import type { Input } from "../core/ready.ts";
+import { successorOf } from "../core/transfer.ts";
+import type { Logger } from "../interfaces/logger.ts";
+import type { Settings } from "./options.ts";
+import type { Host } from "../parts/part.ts";
+import type { Parts } from "../parts/parts.ts";
+import type { Proposals } from "./proposals.ts";
+
+/** The rest of the node, as far as a repair needs it. */
+interface RepairHost extends Pick<Host, "state" | "report" | "wantTurn"> {
+  readonly applier: Pick<Applier<unknown>, "index" | "capture" | "hold" | "replace">;
+  readonly proposals: Pick<Proposals<unknown>, "onRestored">;
+  readonly snapshots: Snapshots;
+  readonly parts: Parts;
+  readonly damage: Damage;
+  readonly availability: { readonly repairError: RaftError | undefined };
+  onRestoring(): void;
+}
+
+/** Holds the repair of a member from its request to its end. There is at most one at a time. */
+export class Repairs {
+  current: Repair | undefined;
+  readonly #settings: Settings;
+  readonly #node: RepairHost;
+
+  constructor(settings: Settings, node: RepairHost) {
+    this.#settings = settings;
+    this.#node = node;
+  }
+
+  /** Implements `RaftNode.repair`. A new repair begins once the state machine is idle. See the constructor of `Repair`. */
+  request(from: readonly string[] | undefined): Promise<Repaired> {
+    if (this.current !== undefined) return this.current.join(from);
+    const { repairError } = this.#node.availability;
+    if (repairError !== undefined) throw repairError;
+    this.current = new Repair(this.#settings, this.#node, from, this.#node.parts.verifier.last);
+    this.#node.wantTurn();
+    return this.current.result;
+  }
+
+  /** Starts the current repair. The state machine must be idle. Rejects only with errors that must stop the node. */
+  begin(repair: Repair): Promise<void> {
+    const { applier, proposals } = this.#node;
+    const work = repair.run().finally(() => {
+      this.current = undefined;
+      proposals.onRestored(applier.index);
+      this.#node.wantTurn();
+    });
+    applier.hold(work);
+    return work;
+  }
+
+  /** Takes the next step against damage, if one is due. */
+  onTurn(): void {
+    const step = this.#node.damage.nextStep(this.current !== undefined);
+    if (step === "repair") this.#heal();
+    else if (step !== undefined) this.#node.report(step);
+  }
+
+  /** Like `request`, for a damaged state. It keeps no backup, because no operator would delete it. A failure is only logged. */
+  #heal(): void {
+    const { last } = this.#node.parts.verifier;
+    const from = membersOf(configurationOf(this.#node.state))
+      .flatMap(({ id }) => (verdictFor(id, last)?.strikes ? [] : nameOf(id)))
+      .filter((name) => name !== this.#settings.name);
+    if (from.length === 0) return;
+    this.current = new Repair(this.#settings, this.#node, from, undefined);
+    this.current.keepsBackup = false;
+    this.current.result.catch(() => undefined);
+  }
+}
+
+class Repair {
+  /** Settles with the result for the caller. */
+  readonly result: Promise<Repaired>;
+  hasBegun = false;
+  keepsBackup = true;
+  #isStopped = false;
+  readonly #settings: Settings;
+  readonly #node: RepairHost;
+  readonly #sources: Sources;
+  readonly #names: readonly string[];
+  #resolve: (repaired: Repaired) => void = () => undefined;
+  #reject: (error: unknown) => void = () => undefined;
+
+  /** `from` names the members that may supply the state. Default: the majority of the last check. Throws `RAFT_INVALID_OPTION`. */
+  constructor(
+    settings: Settings,
+    node: RepairHost,
+    from: readonly string[] | undefined,
+    last: Verification | undefined,
+  ) {
+    this.#settings = settings;
+    this.#node = node;
+    const others = membersOf(configurationOf(node.state))
+      .map(({ id }) => id)
+      .filter((id) => nameOf(id) !== settings.name);
+    const unknown = from?.find((name) => !others.some((id) => nameOf(id) === name));
+    const names =
+      from ?? last?.members.flatMap(({ id, result }) => (result === "equal" ? id : [])) ?? [];
+    const ids = others.filter((id) => names.includes(nameOf(id)));
+    this.#sources = new Map(
+      ids.map((id) => [id, verdictFor(id, last)?.strikes ? "RepairRequest" : "StateRequest"]),
+    );
+    this.#names = ids.map(nameOf);
+    if (unknown !== undefined)
+      throw rejection(
+        "RAFT_INVALID_OPTION",
+        `from must name other members, not ${format(unknown)}`,
+      );
+    if (ids.length === 0)
+      throw rejection(
+        "RAFT_INVALID_OPTION",
+        "the last check has found no majority with the same state: run verify, or name a member in from",
+      );
+    this.result = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+  }
+
+  /** Explains why the member answers no clients. */
+  get waitingFor(): string {
+    return `${this.#settings.name} is being repaired with the state of ${this.#names.join(" or ")}`;
+  }
+
+  /** Lets another caller wait for this repair. Throws `RAFT_CONFLICT` if the repair may use a member that is not in `from`. */
+  join(from: readonly string[] = this.#names): Promise<Repaired> {
+    if (this.#names.every((name) => from.includes(name))) return this.result;
+    throw rejection("RAFT_CONFLICT", `${this.waitingFor}: wait until that has ended`);
+  }
+
+  stop({ code, message }: RaftError): void {
+    this.#isStopped = true;
+    this.#reject(new RaftError(code, message, { outcome: "unknown" }));
+  }
+
+  async run(): Promise<void> {
+    this.hasBegun = true;
+    const { applier, snapshots } = this.#node;
+    const { logger } = this.#settings;
+    logger.warn(this.waitingFor);
+    let kept: string | undefined;
+    try {
+      kept = await applier.capture(() => this.#keepAside());
+    } catch (cause) {
+      const code = isRaftError(cause) ? cause.code : "RAFT_STORAGE_FAILED";
+      return this.#fail(
+        rejection(code, `cannot keep the present state aside: ${messageOf(cause)}`, { cause }),
+      );
+    }
+    const received = this.#isStopped
+      ? undefined
+      : await snapshots.incoming.lostState.receive(applier.index, this.#sources);
+    try {
+      if (received === undefined)
+        return await this.#fail(
+          rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state`),
+          kept,
+        );
+      if (!snapshots.incoming.hasRoomToRestore)
+        return await this.#fail(
+          rejection(
+            "RAFT_NO_SPACE",
+            "the disk has no room for the new state next to the present one",
+          ),
+          kept,
+        );
+      snapshots.onReplacing();
+      this.#node.onRestoring();
+      await applier.replace(received);
+    } finally {
+      snapshots.onRepairEnded();
+    }
+    logger.warn(
+      `has replaced its state at index ${received.index}${kept === undefined ? "" : `; the former one is in ${kept}`}`,
+    );
+    this.#resolve({ index: received.index, kept });
+  }
+
+  async #keepAside(): Promise<string | undefined> {
+    const { storage, stateMachine, stateMachineName, clock } = this.#settings;
+    const { applier, snapshots, state } = this.#node;
+    if (storage.keepAside === undefined || !this.keepsBackup) return undefined;
+    // The cluster would refuse new data if the backup took more.
+    let room = storage.diskUsage?.roomBytes ?? Infinity;
+    const isStopped = (): boolean => this.#isStopped;
+    async function* chunks(): AsyncGenerator<Uint8Array> {
+      stateMachine.durable?.skipDamage?.();
+      for await (const chunk of inChunks(bytesOf(stateMachine))) {
+        if (isStopped()) throw rejection("RAFT_STOPPED", "this node has stopped");
+        if ((room -= chunk.length) < 0)
+          throw rejection("RAFT_NO_SPACE", "the disk has no room for a copy");
+        yield chunk;
+      }
+    }
+    const moment = { index: applier.index, term: state.currentTerm, time: snapshots.applied.time };
+    const createdAt = Math.max(0, Math.floor(clock.wallTime()));
+    return await storage.keepAside({
+      ...moment,
+      createdAt,
+      stateMachine: stateMachineName,
+      clusterUid: clusterUidOf(state),
+      chunks: chunks(),
+    });
+  }
+
+  /** Rejects the repair and deletes the backup `kept` of the old state, because repeated attempts would otherwise fill the disk. */
+  async #fail(error: RaftError, kept?: string): Promise<void> {
+    if (kept !== undefined) await this.#settings.storage.dropAside?.(kept).catch(() => undefined);
+    if (!this.#isStopped)
+      this.#settings.logger.error(
+        `the repair has failed, and the state is unchanged: ${error.message}`,
+      );
+    this.#reject(error);
+  }
+}
+
+/** The pause after an attempt, in election timeouts. It doubles each time, and resets if no damage is found within the longest pause. */
+const FIRST_PAUSE = 2;
+const MAX_PAUSE = 1200;
+
+/**
+ * Heals a state that a check has found damaged, but that still works.
+ *
+ * To stop and start with an empty state would be simpler. But the member would then count on the votes and the states of the others, which
+ * can be leaving or be damaged, too. So it hands over the leadership and repairs itself. It keeps voting, and keeps its state until another
+ * one has arrived.
+ */
+export class Damage {
+  /** Whether the present state is known to be damaged. */
+  isFound = false;
+  readonly #logger: Logger;
+  readonly #state: Readonly<RaftState>;
+  #attempts = 0;
+  #triedAt = -Infinity;
+
+  constructor(logger: Logger, state: Readonly<RaftState>) {
+    this.#logger = logger;
+    this.#state = state;
+  }
+
+  /** Whether this damaged leader may be about to hand over. A new leader does not know yet who has a state. */
+  get mayHandOver(): boolean {
+    const { startedAt } = this.#state.leadership ?? {};
+    if (!this.isFound || startedAt === undefined) return false;
+    return this.#since(Math.max(startedAt, this.#triedAt)) < FIRST_PAUSE;
+  }
+
+  onFound(where: string): void {
+    if (!this.isFound && this.#since(this.#triedAt) >= MAX_PAUSE) this.#attempts = 0;
+    this.isFound = true;
+    this.#logger.error(
+      `its state is damaged in ${where}, but not its log. Keep the data folder: it replaces the state as soon as an intact member can send one`,
+    );
+  }
+
+  /** Returns the next attempt, if one is due. */
+  nextStep(isRepairing: boolean): Input | "repair" | undefined {
+    if (!this.isFound) return undefined;
+    const { leadership, leader, now } = this.#state;
+    if (isRepairing) this.#triedAt = now;
+    const pause = Math.min(MAX_PAUSE, FIRST_PAUSE * 2 ** (this.#attempts - 1));
+    if (leader === undefined || this.#since(this.#triedAt) < pause) return undefined;
+    const target = leadership && successorOf(this.#state, leadership, hasState)?.id;
+    if (leadership && (target === undefined || leadership.transfer)) return undefined;
+    this.#attempts += 1;
+    this.#triedAt = now;
+    return leadership === undefined ? "repair" : { type: "transfer", target };
+  }
+
+  #since(time: number): number {
+    return (this.#state.now - time) / this.#state.options.electionTimeoutMs;
+  }
+}
+
+/** A member that has lost its state stores entries as usual, and reports the loss only in its response to a heartbeat. */
+function hasState({ mode, round }: Progress): boolean {
+  return mode === "replicate" && round > 0;
+}

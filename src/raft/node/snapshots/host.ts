@@ -1,0 +1,19 @@
+/** The node, as its snapshots see it. */
+
+import type { Message } from "../../core/message.ts";
+import type { NodeId } from "../../core/types.ts";
+import type { Host } from "../../parts/part.ts";
+import type { Parts } from "../../parts/parts.ts";
+
+export interface SnapshotHost extends Host {
+  readonly parts: Parts;
+  readonly damage: Host["damage"] & { readonly isFound: boolean; readonly mayHandOver: boolean };
+  /** Whether neither `apply`, a repair nor the flush of a capture is using the state machine. */
+  readonly isMachineIdle: boolean;
+  /** Whether the state of this member is wrong, or is being repaired. Such a state is sent to other members only at an operator's request. */
+  readonly isStateWithheld: boolean;
+  /** Queues a peer's message for the core's next turn, unless the inbox is full. */
+  deliver(message: Message): void;
+  /** Notes that a part of a long message has arrived. It needs no turn: only the response to the next heartbeat depends on it. */
+  onProgress(from: NodeId): void;
+}

@@ -1,0 +1,146 @@
+/** Carries the announcement of each member's state machine to the leader, and the leader's answers back. See `Announcer`. */
+
+import { nameOf } from "../core/founding.ts";
+import { isVoter, membersOf } from "../core/membership.ts";
+import type { Progress } from "../core/progress.ts";
+import { hasQuorum } from "../core/quorum.ts";
+import { configurationOf } from "../core/state.ts";
+import type { Leadership, RaftState } from "../core/state.ts";
+import { successorOf } from "../core/transfer.ts";
+import type { NodeId } from "../core/types.ts";
+import type { LedMember, LedMembers, VoteAdvice } from "../interfaces/extension.ts";
+import type { Announcement } from "../interfaces/transport.ts";
+import { ABSENT_AFTER } from "./discovery/voter-plan.ts";
+import type { Handlers, Host, Part, PartSettings } from "./part.ts";
+
+/**
+ * Number of election timeouts between two repetitions of an announcement, and between two transfers to the same voter. A failed transfer
+ * blocks writes for one election timeout.
+ */
+const REPEAT_AFTER = 4;
+
+export class Announcements implements Part {
+  readonly messages: Handlers<Announcement> = {
+    Announcement: (message) => this.#onMessage(message),
+    AnnouncementResponse: (message) => this.#onMessage(message),
+  };
+  /** Set when a text arrives from another member. A `Supervised` machine then decides in the next turn, which resets it. */
+  hasNews = false;
+  /** The last advice of the state machine while this member led. */
+  advice: VoteAdvice = { needed: [], held: [] };
+  readonly #settings: PartSettings;
+  readonly #node: Host;
+  readonly #state: Readonly<RaftState>;
+  #sent = { term: 0, text: "", firstAt: 0, nextAt: 0 };
+  /** The announcement of each member in this leadership, and when it was last asked to take over. */
+  readonly #texts = new WeakMap<Progress, string>();
+  readonly #askedAt = new WeakMap<Progress, number>();
+  #listedAt = 0;
+
+  constructor(settings: PartSettings, node: Host) {
+    this.#settings = settings;
+    this.#node = node;
+    this.#state = node.state;
+  }
+
+  /** See `Announcer.waitingFor`. */
+  get remark(): string | undefined {
+    const { announcer } = this.#settings.extension;
+    if (announcer?.isReady !== false || this.#state.leader === undefined)
+      return announcer?.waitingFor;
+    return announcer.waitingFor ?? `it ${announcer.progress ?? "has not caught up with a leader"}`;
+  }
+
+  /**
+   * Sends the announcement if it or the leader has changed. Repeats it with growing pauses, because messages can be lost. Call it after each
+   * turn and each `apply`.
+   */
+  announce(): void {
+    const text = this.#settings.extension.announcer?.announcement;
+    const { leader: to, currentTerm: term, now, options } = this.#state;
+    if (text === undefined || to === undefined || to === options.id) return;
+    if (term !== this.#sent.term || text !== this.#sent.text)
+      this.#sent = { term, text, firstAt: now, nextAt: now };
+    if (now < this.#sent.nextAt) return;
+    const pauseMs = Math.min(now - this.#sent.firstAt, REPEAT_AFTER * options.electionTimeoutMs);
+    this.#sent.nextAt = now + options.heartbeatIntervalMs + pauseMs;
+    this.#settings.transport.send({ type: "Announcement", from: options.id, to, text });
+  }
+
+  #onMessage(message: Announcement): void {
+    this.#receive(message);
+    this.hasNews = true;
+    const isAwaited = message.type !== "Announcement" || this.#settings.extension.supervised;
+    if (isAwaited) this.#node.wantTurn();
+  }
+
+  #receive({ type, from, text }: Announcement): void {
+    const { extension, logger } = this.#settings;
+    const peer = this.#state.leadership?.progress.get(from);
+    if (type === "Announcement" && peer !== undefined) this.#texts.set(peer, text);
+    if (type === "AnnouncementResponse" && from === this.#state.leader)
+      extension.announcer?.onAnswer(text, { logger, read: this.#node.read });
+  }
+
+  /** Implements `LedCluster.members`. */
+  membersOf(leadership: Leadership): LedMembers | undefined {
+    const { extension, transport } = this.#settings;
+    const { now, options } = this.#state;
+    if (extension.announcer === undefined) return undefined;
+    const configuration = configurationOf(this.#state);
+    // Silence counts until the previous call. After a pause of this leader, all members would otherwise seem silent.
+    const listedAt = this.#listedAt;
+    this.#listedAt = now;
+    const all = membersOf(configuration).map(({ id }): LedMember => {
+      const [isSelf, peer] = [id === options.id, leadership.progress.get(id)];
+      const heardAt = isSelf ? now : (peer?.heardAt ?? -Infinity);
+      const isFit = now - heardAt < options.electionTimeoutMs && peer?.health.isUnfit !== true;
+      const silentMs = listedAt - Math.max(heardAt, leadership.startedAt);
+      return {
+        id,
+        name: nameOf(id),
+        announcement: isSelf ? extension.announcer?.announcement : peer && this.#texts.get(peer),
+        silentMs,
+        isSilent: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
+        formatVersion: (isSelf ? this.#settings : this.#node.members.introductionOf(id))
+          ?.formatVersion,
+        needsSnapshot: peer !== undefined && needsSnapshot(peer, this.#state.log),
+        canLead: isFit && isVoter(configuration, id),
+        answer: (text) => {
+          const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;
+          if (isSelf) this.#receive(answer);
+          else transport.send(answer);
+        },
+      };
+    });
+    return {
+      all,
+      isMajority: (some) => hasQuorum(configuration, (id) => some.some((each) => each.id === id)),
+      advise: (advice) => void (this.advice = advice),
+      handOver: (to) =>
+        this.#handOver(
+          leadership,
+          to.flatMap((each) => (each.canLead ? each.id : [])),
+        ),
+    };
+  }
+
+  #handOver(leadership: Leadership, ids: readonly NodeId[]): string | undefined {
+    const { now, options } = this.#state;
+    const isDue = (peer: Progress): boolean =>
+      now >= (this.#askedAt.get(peer) ?? -Infinity) + REPEAT_AFTER * options.electionTimeoutMs;
+    const best = successorOf(
+      this.#state,
+      leadership,
+      (peer) => ids.includes(peer.id) && isDue(peer),
+    );
+    if (best === undefined || leadership.transfer !== undefined) return undefined;
+    this.#askedAt.set(best, now);
+    this.#node.report({ type: "transfer", target: best.id });
+    return nameOf(best.id);
+  }
+}
+
+export function needsSnapshot({ mode, nextIndex }: Progress, log: RaftState["log"]): boolean {
+  return mode === "snapshot" || nextIndex <= log.compacted.index;
+}

@@ -1,0 +1,98 @@
+/** Creates the parts of a node, and passes messages, turns and the stop on to them. */
+
+import type { Message } from "../core/message.ts";
+import type { RaftError } from "../errors.ts";
+import type { PeerMessage } from "../interfaces/transport.ts";
+import { Announcements } from "./announcements.ts";
+import { Discovery } from "./discovery/discovery.ts";
+import { Space } from "./disk-space.ts";
+import { Founder } from "./founding.ts";
+import type { Handlers, Host, Moment, Part, PartSettings } from "./part.ts";
+import { Search } from "./search.ts";
+import { Verifier } from "./verification/verifier.ts";
+import { WallClocks } from "./wall-clocks.ts";
+import type { OpenedStorage } from "../interfaces/storage.ts";
+
+/** The data that the founder and the verifier have stored before a restart. */
+type Stored = Pick<OpenedStorage, "founding"> & { readonly note: Uint8Array | undefined };
+
+/** A member without the option `discover` drops these messages. With it, they may arrive at any stage of a founding. */
+const WITHOUT_DISCOVERY = { Presence: ignore, PresenceResponse: ignore, Invitation: ignore };
+
+export class Parts {
+  readonly clocks: WallClocks;
+  readonly founder: Founder;
+  readonly space: Space;
+  readonly announcements: Announcements;
+  /** Only with the option `discover`. */
+  readonly discovery: Discovery | undefined;
+  readonly verifier: Verifier;
+  readonly #id: string;
+  /** The parts in the order of their turns. */
+  readonly #all: readonly Part[];
+  /** Each call of a client asks these parts. */
+  readonly #waiting: readonly Part[];
+  readonly #handlers: Partial<Handlers>;
+
+  constructor(settings: PartSettings, node: Host, { founding, note }: Stored) {
+    const { discover, raft, transport } = settings;
+    const { members, snapshots, state } = node;
+    this.#id = raft.id;
+    this.clocks = new WallClocks(settings, node);
+    this.founder = new Founder(settings, node, founding);
+    this.space = new Space(settings, node);
+    this.announcements = new Announcements(settings, node);
+    this.discovery = discover ? new Discovery(settings, node, discover, this) : undefined;
+    this.verifier = new Verifier(settings, node, note);
+    const connections: Part = {
+      moment: "before sending",
+      onTurn: () => void (members.onTurn(state) && transport.setPeers(members.peers())),
+    };
+    const { clocks, founder, space, announcements, discovery, verifier } = this;
+    const search = new Search(settings, node);
+    this.#all = [clocks, search, connections, founder, discovery ?? {}, space, snapshots, verifier];
+    this.#waiting = this.#all.filter((part) => "waitingFor" in part);
+    this.#handlers = {
+      ...clocks.messages,
+      ...founder.messages,
+      ...space.messages,
+      ...announcements.messages,
+      ...(discovery?.messages ?? WITHOUT_DISCOVERY),
+      ...snapshots.messages,
+      ...verifier.messages,
+    } satisfies Handlers<Exclude<PeerMessage, Message>>;
+  }
+
+  /** The first reason why the member may serve no clients. */
+  get waitingFor(): string | undefined {
+    for (const { waitingFor } of this.#waiting) if (waitingFor !== undefined) return waitingFor;
+    return undefined;
+  }
+
+  /** Passes a message to its part, or drops it. Returns the message if it is for the core. */
+  receive(message: PeerMessage): Message | undefined {
+    if (!this.#allows(message)) return undefined;
+    const handle = this.#handlers[message.type] as ((message: PeerMessage) => void) | undefined;
+    handle?.(message);
+    return handle === undefined ? (message as Message) : undefined;
+  }
+
+  onTurn(moment: Moment): void {
+    for (const part of this.#all) if (part.moment === moment) part.onTurn?.();
+  }
+
+  stop(error: RaftError): void {
+    for (const part of this.#all) part.stop?.(error);
+  }
+
+  #allows(message: PeerMessage): boolean {
+    if (message.type === "Founding") return true;
+    // A message for another store of the same name can arrive after this member has lost its disk.
+    if (message.to !== this.#id) return false;
+    if (message.type in WITHOUT_DISCOVERY) return true;
+    if (!this.founder.allows(message)) return false;
+    return message.type !== "AppendEntries" || this.space.canAppend(message.entries);
+  }
+}
+
+function ignore(): void {}

@@ -1,0 +1,340 @@
+/**
+ * The leader's side of verification: it decides when a check is due, asks all members for their checksums, and sends them the result.
+ *
+ * A check needs no log entry. The leader names its last log index. No member can have applied a later entry yet, and each one pauses `apply` there
+ * to capture its state. If a member gets the request too late, the leader begins again.
+ */
+
+import { has, membersOf } from "../../core/membership.ts";
+import { configurationOf } from "../../core/state.ts";
+import type { RaftState } from "../../core/state.ts";
+import type { NodeId } from "../../core/types.ts";
+import { rejection } from "../../errors.ts";
+import type { RaftError } from "../../errors.ts";
+import type {
+  CheckCost,
+  ChecksumReport,
+  ChecksumRequest,
+  VerdictMessage,
+} from "../../interfaces/transport.ts";
+import type { MemberVerdict, Verification } from "../../interfaces/verification.ts";
+import { MISSED } from "./checksum.ts";
+import { isMajority, verdictFor, verdictOf, withoutKeys } from "./verdict.ts";
+import type { Finding } from "./verdict.ts";
+import type { PartSettings } from "../part.ts";
+
+/**
+ * Durations in election timeouts: how long a member may be silent, how long it may make no progress, and how often the result is resent.
+ */
+export const SILENT_TIMEOUTS = 10;
+const STUCK_TIMEOUTS = 60;
+const REPEAT_TIMEOUTS = 20;
+
+/** A member may take this many times as long as the majority to compute its checksum, but always gets at least `STUCK_TIMEOUTS`. */
+const SLOW_FACTOR = 5;
+
+const MAX_RESTARTS = 3;
+
+/** Maximum time in milliseconds until a cluster's first check, and until the next check after an inconclusive result. */
+const SOON_MS = 600_000;
+
+/**
+ * The state of a definition is also compared after commands, if that holds them for at most `heldMs`. Until that was measured, the size of the
+ * snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`. A state of at most
+ * `values` is slow only while the machine is busy or the process is new, so its checks go on, with pauses of at most `SMALL_PAUSE_MS`.
+ */
+const CHEAP = { heldMs: 200, values: 200_000, snapshotBytes: 8_000_000, rest: 35, pauseMs: 5000 };
+const SMALL_PAUSE_MS = 10_000;
+
+export const ABSENT = "it does not respond";
+
+/** The rest of the node, as far as the leader needs it. */
+export interface CheckHost {
+  readonly state: Readonly<RaftState>;
+  /** Returns the result of the last check that this member knows of. */
+  readonly last: () => Verification | undefined;
+  /** Returns whether a member has ever introduced itself. */
+  readonly isKnown: (id: NodeId) => boolean;
+  /** Sends a message to any member, including this member itself. */
+  readonly send: (message: ChecksumRequest | VerdictMessage) => void;
+}
+
+interface Caller {
+  resolve(verification: Verification): void;
+  reject(error: RaftError): void;
+}
+
+/** A check in progress. Times are in milliseconds of the clock. */
+interface Check {
+  readonly request: Pick<ChecksumRequest, "term" | "number" | "index">;
+  readonly startedAt: number;
+  readonly restarts: number;
+  /** Whether a member waits for the result, to say ready or to stop. */
+  isAwaited: boolean;
+  readonly costs: CheckCost[];
+  readonly findings: Map<NodeId, Finding>;
+  /** The members that have no result yet. */
+  readonly working: Map<NodeId, { heardAt: number; progress: number; progressAt: number }>;
+  askedAt: number;
+  majorityAt: number | undefined;
+}
+
+export class Checks {
+  /** The cost of the last check. Each result carries it, so a new leader knows it. */
+  cost: CheckCost | undefined;
+  /** The members whose connection has ended. */
+  readonly #gone = new Set<NodeId>();
+  #endedAt: number;
+  readonly #settings: PartSettings;
+  readonly #host: CheckHost;
+  readonly #startedAt: number;
+  #check: Check | undefined;
+  #number = 0;
+  /** The callers that wait for the check in progress. Callers that arrive after its start wait in `#nextCallers`. */
+  #callers: Caller[] = [];
+  #nextCallers: Caller[] = [];
+  #isWanted = false;
+  #sentAt = -Infinity;
+
+  constructor(settings: PartSettings, host: CheckHost) {
+    this.#settings = settings;
+    this.#host = host;
+    this.#startedAt = this.#endedAt = settings.clock.now();
+  }
+
+  /** Whether the state is compared after commands, at a start and at a stop. */
+  get isCheap(): boolean {
+    const { extension, storage, verifyEveryMs } = this.#settings;
+    if (extension.supervised === undefined || verifyEveryMs === 0) return false;
+    if (this.cost !== undefined) return this.cost.heldMs <= CHEAP.heldMs;
+    return (storage.snapshotBytes?.(this.#host.state.snapshot.id) ?? 0) <= CHEAP.snapshotBytes;
+  }
+
+  /** This member, and the members that may still be connected to it. */
+  get present(): NodeId[] {
+    const ids = membersOf(configurationOf(this.#host.state)).map(({ id }) => id);
+    return ids.filter((id) => this.#host.isKnown(id) && !this.#gone.has(id));
+  }
+
+  /** Resolves with the result of the next check. This member must lead. */
+  verify(): Promise<Verification> {
+    return new Promise((resolve, reject) => void this.#nextCallers.push({ resolve, reject }));
+  }
+
+  /** Starts or continues a check. Call it after each turn; a leader has at least one turn per heartbeat interval. */
+  onTurn(): void {
+    const { leadership, currentTerm, now } = this.#host.state;
+    if (leadership === undefined || currentTerm !== (this.#check?.request.term ?? currentTerm))
+      return this.#isIdle
+        ? undefined
+        : this.end(rejection("RAFT_NOT_LEADER", "the leader has changed"));
+    if (this.#check === undefined && this.#isDue(now)) this.#begin(now, 0);
+    if (this.#check !== undefined) this.#continue(this.#check, now);
+    if (now >= this.#sentAt + this.#timeOf(REPEAT_TIMEOUTS)) this.#announce(this.#host.last(), now);
+  }
+
+  onReport({ from, term, number, progress, checksum, problem, cost }: ChecksumReport): void {
+    const now = this.#settings.clock.now();
+    const check = this.#check;
+    this.#gone.delete(from);
+    // The last result does not cover the state of the member.
+    if (number === 0 && (progress === 0 || this.isCheap)) this.#isWanted ||= check === undefined;
+    if (number === 0 && check !== undefined) check.isAwaited = this.isCheap;
+    const working = check?.working.get(from);
+    if (working === undefined || term !== check?.request.term || number !== check.request.number)
+      return;
+    const isEarly = now < check.startedAt + this.#timeOf(2) && check.restarts < MAX_RESTARTS;
+    if (problem === MISSED && isEarly) return this.#begin(now, check.restarts + 1);
+    working.heardAt = now;
+    if (progress > working.progress) Object.assign(working, { progress, progressAt: now });
+    if (cost !== undefined) check.costs.push(cost);
+    const finding = checksum ?? problem;
+    if (finding !== undefined) settle(check, from, finding);
+  }
+
+  /** Schedules the last result to be sent again. Call it when a member connects, because it may have lost the result in a restart. */
+  onPeer(id: NodeId): void {
+    this.#sentAt = -Infinity;
+    this.#gone.delete(id);
+  }
+
+  onPeerGone(id: NodeId): void {
+    const members = membersOf(configurationOf(this.#host.state));
+    for (const each of this.#gone.add(id)) if (!has(members, each)) this.#gone.delete(each);
+  }
+
+  /** Ends the check in progress, and rejects all callers. */
+  end(error: RaftError): void {
+    this.#check = undefined;
+    this.#isWanted = false;
+    for (const caller of [...this.#callers.splice(0), ...this.#nextCallers.splice(0)])
+      caller.reject(error);
+  }
+
+  get #isIdle(): boolean {
+    return this.#check === undefined && this.#nextCallers.length === 0;
+  }
+
+  #isDue(now: number): boolean {
+    if (this.#isWanted || this.#nextCallers.length > 0) return true;
+    const { clock, verifyEveryMs: everyMs, stateMachine, extension } = this.#settings;
+    const last = this.#host.last();
+    const suspects =
+      last?.outcome === "different" ? last.members.filter(({ strikes }) => strikes === 1) : [];
+    if (suspects.some(({ result }) => result === "differs")) return true;
+    if (last !== undefined && this.#hasLostOneSide(last)) return true;
+    if (everyMs === 0 || stateMachine.records === undefined) return false;
+    const hasChanged = (extension.supervised?.changedAt ?? 0) > (last?.index ?? 0);
+    const restMs = Math.max(CHEAP.pauseMs, CHEAP.rest * (this.cost?.workedMs ?? 0));
+    const pauseMs = this.#isSmall ? Math.min(restMs, SMALL_PAUSE_MS) : restMs;
+    if (hasChanged && now >= this.#endedAt + pauseMs && this.isCheap) return true;
+    const soonMs = Math.min(everyMs, SOON_MS);
+    if (last === undefined) return now >= this.#startedAt + soonMs;
+    const isOpen =
+      last.outcome === "incomplete" || last.members.some(({ strikes }) => strikes === 1);
+    // The clock of another leader may have been far ahead, or a little.
+    const ageMs = clock.wallTime() - last.time;
+    return ageMs >= (isOpen ? soonMs : everyMs) || ageMs < -everyMs;
+  }
+
+  /** Whether the last result is out of date, because all members that differed, or all members that agreed, have been removed. */
+  #hasLostOneSide(last: Verification): boolean {
+    if (!hasBothSides(last.members)) return false;
+    const members = membersOf(configurationOf(this.#host.state));
+    return !hasBothSides(members.flatMap(({ id }) => verdictFor(id, last) ?? []));
+  }
+
+  #begin(now: number, restarts: number): void {
+    const { state, isKnown } = this.#host;
+    this.#number += 1;
+    const isAwaited = this.#check?.isAwaited ?? (this.#isWanted && this.isCheap);
+    this.#isWanted = false;
+    this.#callers.push(...this.#nextCallers.splice(0));
+    const check: Check = {
+      request: { term: state.currentTerm, number: this.#number, index: state.log.lastIndex },
+      startedAt: now,
+      restarts,
+      isAwaited,
+      costs: [],
+      findings: new Map(),
+      working: new Map(),
+      askedAt: -Infinity,
+      majorityAt: undefined,
+    };
+    for (const { id } of membersOf(configurationOf(state))) {
+      if (!isKnown(id)) check.findings.set(id, ABSENT);
+      else check.working.set(id, { heardAt: now, progress: 0, progressAt: now });
+    }
+    this.#check = check;
+    // At once, before any message says that later entries are committed.
+    this.#ask(check, now);
+  }
+
+  #ask(check: Check, now: number): void {
+    const from = this.#settings.raft.id;
+    check.askedAt = now;
+    // A caller that waits for the next check must also wait for this one.
+    const isAwaited = check.isAwaited || this.#callers.length + this.#nextCallers.length > 0;
+    const haste = isAwaited && { isAwaited };
+    for (const to of check.working.keys())
+      this.#host.send({ type: "ChecksumRequest", from, to, ...check.request, ...haste });
+  }
+
+  #continue(check: Check, now: number): void {
+    const configuration = configurationOf(this.#host.state);
+    // The next cheap check comes soon, so this one need not wait for a member that is down.
+    if (this.isCheap)
+      for (const id of check.working.keys()) if (this.#isDown(id)) settle(check, id, ABSENT);
+    if (now >= check.askedAt + this.#timeOf(1)) {
+      const done = [...check.findings].flatMap(([id, found]) =>
+        typeof found === "string" ? [] : id,
+      );
+      if (isMajority(configuration, done)) check.majorityAt ??= now;
+      const stuckMs = this.#timeOf(this.isCheap ? SILENT_TIMEOUTS : STUCK_TIMEOUTS);
+      const allowedMs = Math.max(
+        stuckMs,
+        SLOW_FACTOR * ((check.majorityAt ?? Infinity) - check.startedAt),
+      );
+      for (const [id, { heardAt, progressAt }] of check.working) {
+        if (now > heardAt + this.#timeOf(SILENT_TIMEOUTS)) settle(check, id, ABSENT);
+        else if (now > Math.min(progressAt + stuckMs, check.startedAt + allowedMs))
+          settle(check, id, "it is too slow");
+      }
+      this.#ask(check, now);
+    }
+    if (check.working.size > 0 || check !== this.#check) return;
+    const time = Math.max(0, Math.floor(this.#settings.clock.wallTime()));
+    const verdict = verdictOf(configuration, check.findings, this.#host.last());
+    const verification = { ...verdict, ...check.request, time };
+    this.#noteCosts(check.costs);
+    this.#endedAt = now;
+    this.#check = undefined;
+    for (const caller of this.#callers.splice(0)) caller.resolve(verification);
+    this.#announce(withoutKeys(verification), now);
+  }
+
+  #noteCosts(costs: readonly CheckCost[]): void {
+    const { load, logger } = this.#settings;
+    const [{ heldMs }, wasCheap] = [CHEAP, this.isCheap];
+    // The median, because a pause of one process must not end the cheap checks for a day.
+    const cost = costs.toSorted((left, right) => left.heldMs - right.heldMs)[
+      (costs.length - 1) >> 1
+    ];
+    if (cost === undefined) return;
+    // Nor must one pause of all, if the state is small and the check before was quick.
+    const wasQuick = load.graceMs === 0 && (this.cost?.heldMs ?? heldMs) < heldMs;
+    this.cost = cost;
+    if (cost.heldMs <= heldMs) return;
+    if (wasQuick) this.cost = { heldMs, workedMs: heldMs };
+    else if (this.#isSmall) this.cost = { ...cost, heldMs };
+    else if (wasCheap)
+      logger.info(
+        `no longer compares the states after commands, because that has held them for ${cost.heldMs} ms`,
+      );
+  }
+
+  get #isSmall(): boolean {
+    return (this.#settings.load.values ?? Infinity) <= CHEAP.values;
+  }
+
+  #isDown(id: NodeId): boolean {
+    const { leadership, now } = this.#host.state;
+    const heardAt = Math.max(
+      leadership?.progress.get(id)?.heardAt ?? now,
+      leadership?.startedAt ?? 0,
+    );
+    const reportedAt = this.#check?.working.get(id)?.heardAt;
+    const hasReported = reportedAt !== this.#check?.startedAt;
+    return this.#gone.has(id) || (!hasReported && now > heardAt + this.#timeOf(1));
+  }
+
+  /** Sends the result to all members. It is called repeatedly, for members that have missed the message or were restarted. */
+  #announce(verification: Verification | undefined, now: number): void {
+    this.#sentAt = now;
+    if (verification === undefined) return;
+    const from = this.#settings.raft.id;
+    for (const { id: to } of membersOf(configurationOf(this.#host.state)))
+      if (this.#host.isKnown(to))
+        this.#host.send({
+          type: "Verdict",
+          from,
+          to,
+          verification,
+          ...(this.cost && { cost: this.cost }),
+        });
+  }
+
+  #timeOf(electionTimeouts: number): number {
+    const { raft, load } = this.#settings;
+    return electionTimeouts * Math.max(raft.electionTimeoutMs, load.graceMs / 2);
+  }
+}
+
+function hasBothSides(members: readonly MemberVerdict[]): boolean {
+  return members.some(({ strikes }) => strikes > 0) && members.some(({ strikes }) => strikes === 0);
+}
+
+function settle({ working, findings }: Check, id: NodeId, finding: Finding): void {
+  working.delete(id);
+  findings.set(id, finding);
+}
