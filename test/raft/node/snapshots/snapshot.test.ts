@@ -649,7 +649,9 @@ async function withDamagedMember() {
     cluster,
     leader: damaged,
     wire,
-  } = await withLatecomer({ machine: () => Object.assign(new Journal(), { files }) });
+  } = await withLatecomer({
+    machine: () => Object.assign(new Journal(), { extension: { files } }),
+  });
   const intact = damaged.id === "n1" ? "n2" : "n1";
   wire.fate = ({ type, from }) => {
     if (!from.startsWith(intact)) return [1];
