@@ -68,7 +68,7 @@ export type { Discover } from "./interfaces/transport.ts";
 export type { Diagnostics, NodeStatus } from "./node/status.ts";
 export { isRefusal, jsonCommand, Refusal } from "./json/definition.ts";
 export type { CommandInfo, Definition, JsonCommand } from "./json/definition.ts";
-export type { ReplicateOptions } from "./service/options.ts";
+export type { ReplicateOptions, ServiceOptions } from "./service/options.ts";
 export { replicate } from "./service/replicate.ts";
 export type { Replica, Replicated } from "./service/replicate.ts";
 export { fileStorage } from "./storage/file-storage.ts";

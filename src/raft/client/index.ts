@@ -17,4 +17,9 @@ export type {
 } from "../interfaces/verification.ts";
 
 export { withClients } from "../server/with-clients.ts";
-export type { MachineWithClients, WithClientsOptions } from "../server/with-clients.ts";
+export type { ClientHost } from "../server/server.ts";
+export type {
+  MachineWithClients,
+  ServerOptions,
+  WithClientsOptions,
+} from "../server/with-clients.ts";

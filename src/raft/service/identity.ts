@@ -24,9 +24,20 @@ const LOOK_UP_MS = 2000;
 /** Addresses that only reach the same link. */
 const LINK_LOCAL = /^(?:fe80:|169\.254\.)/i;
 
-/** Returns the name in the data folder, or else the host name with a random suffix. */
-export async function nameFor(data: string): Promise<string> {
-  return (await storedIn(data))?.name ?? hostPrefix() + randomHex(systemRandom).slice(0, 6);
+/**
+ * Completes the options of a member. Its name is the one in the data folder, or else the host name with a random suffix. `onNamed` gets the
+ * name before the address is looked up. Rejects like `addressFor`.
+ */
+export async function withIdentity(
+  member: ServiceSettings["member"],
+  data: string,
+  onNamed: (id: string) => void,
+) {
+  const id =
+    member.id ?? (await storedIn(data))?.name ?? hostPrefix() + randomHex(systemRandom).slice(0, 6);
+  onNamed(id);
+  const { discover, address = discover && (await addressFor(discover)) } = member;
+  return { ...member, id, address };
 }
 
 /** Returns whether another machine has named the data, but has never used it. All instances of an image that a build has run in have such data. */

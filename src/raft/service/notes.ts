@@ -4,12 +4,11 @@
  * ```
  * <folder>/flock          locked by the process that runs the member
  * <folder>/member         the note of the running member, as JSON. With that extension, watchers such as nodemon would take it for source
- * <folder>/users/         with `discover`: a locked folder for each process
  * <folder>/alone          exists while the cluster that was founded here has never had another member, and has the last port of its member
  * ```
  */
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import type { Role, Term } from "../core/types.ts";
@@ -18,12 +17,12 @@ import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { RaftNode } from "../node/node.ts";
-import { PRIVATE_FILE, rename, rm } from "../util/folders.ts";
-import { hasData } from "./data-folder.ts";
+import { createFolder, isGone, lockFolder, PRIVATE_FILE, rename, rm } from "../util/folders.ts";
+import type { FileId } from "../util/folders.ts";
+import { GUARD, hasData } from "./data-folder.ts";
 import type { ServiceSettings } from "./options.ts";
 
 export const NOTE = "member";
-export const USERS = "users";
 export const ALONE = "alone";
 
 /** Describes a running member. */
@@ -38,6 +37,62 @@ export interface MemberNote {
   readonly pid: number;
 }
 
+/** A data folder that several processes may want. The one that holds its lock runs the member, and the others read its note. */
+export class SharedFolder {
+  readonly path: string;
+  readonly #settings: ServiceSettings;
+  /** The file that identifies the data of the member, once it has run in this process or another one. */
+  #guard: FileId | undefined;
+
+  constructor(settings: ServiceSettings) {
+    this.path = settings.data;
+    this.#settings = settings;
+  }
+
+  /**
+   * Locks the folder, and returns the function that unlocks it. While another process holds it, tries again each time that `wait` returns
+   * true. Rejects with `RAFT_CORRUPT` if the data was deleted or replaced. A member would then start empty, or from an old copy.
+   */
+  async lock(wait: () => Promise<boolean> | boolean): Promise<(() => void) | undefined> {
+    const { path } = this;
+    if (this.#guard === undefined) await createFolder(path);
+    do {
+      if (this.#guard !== undefined && (await isGone(join(path, GUARD), this.#guard))) {
+        const text = `the data in ${path} was deleted, moved or replaced while the service was running`;
+        throw new RaftError("RAFT_CORRUPT", text);
+      }
+      const unlock = lockFolder(path);
+      if (unlock !== undefined) return unlock;
+    } while (await wait());
+    return undefined;
+  }
+
+  /** Notes that the member runs, so that `lock` accepts no other data. */
+  onRunning(): void {
+    try {
+      this.#guard ??= statSync(join(this.path, GUARD), { bigint: true });
+    } catch {
+      // The next call tries again.
+    }
+  }
+
+  /** Reads the note of another process. Throws `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_NODE` if that member does not fit the settings. */
+  readNote(): MemberNote | undefined {
+    const note = readNote(this.path);
+    // Until there is a note, the other process may still move an unused cluster aside.
+    if (note === undefined) return undefined;
+    if (this.#guard === undefined) assertSameKind(this.path, this.#settings);
+    const { id = note.id } = this.#settings.member;
+    if (id === note.id) return note;
+    const text = `${this.path} is the folder of ${note.id}, which runs in another process: give ${id} its own, with data or QUORATE_DATA`;
+    throw new RaftError("RAFT_WRONG_NODE", text);
+  }
+
+  removeNote(): Promise<void> {
+    return rm(join(this.path, NOTE), { force: true });
+  }
+}
+
 /** Reads the running member's note, or returns `undefined` if there is none. A member that was killed leaves its note behind. */
 export function readNote(folder: string): MemberNote | undefined {
   try {
@@ -47,8 +102,14 @@ export function readNote(folder: string): MemberNote | undefined {
   }
 }
 
-/** Logs the changes of the role and the leader. The member logs its own failure. */
-export function logEvents(member: Pick<RaftNode, "on" | "id">, logger: Logger): void {
+/** Logs the start, and later changes of the role and the leader. The member logs its own failure. */
+export function logStart(
+  member: Pick<RaftNode, "on" | "id">,
+  logger: Logger,
+  address: string | undefined,
+  data: string,
+): void {
+  logger.info(`listens on ${address}, data in ${data}`);
   // The event "stopped" has the same error.
   member.on("error", () => undefined);
   member.on("role", ({ role, term }) => logger.info(`${role} in term ${term}`));
@@ -96,10 +157,6 @@ async function writeNote(folder: string, note: MemberNote): Promise<void> {
   await writeFile(`${path}.new`, JSON.stringify(note), { mode: PRIVATE_FILE });
   await rename(`${path}.new`, path);
   if (note.members.length > 1) await rm(join(folder, ALONE), { force: true });
-}
-
-export async function removeNote(folder: string): Promise<void> {
-  await rm(join(folder, NOTE), { force: true });
 }
 
 export function isAlone(folder: string): boolean {

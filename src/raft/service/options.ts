@@ -1,4 +1,4 @@
-/** The options that `embed` and `replicate` share, with their checks, their defaults and the environment variables. */
+/** The options of a member in a service, with their checks, their defaults and the environment variables. */
 
 import { hostname, networkInterfaces } from "node:os";
 import { resolve } from "node:path";
@@ -6,6 +6,7 @@ import { rejection } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { Scope } from "../util/scope.ts";
 import type { Logger } from "../interfaces/logger.ts";
+import { DEFAULT_ATTEMPT_TIMEOUT_MS } from "../client/options.ts";
 import type { CallOptions, RaftClientOptions } from "../client/options.ts";
 import {
   anything,
@@ -107,6 +108,8 @@ export interface ServiceSettings {
   readonly tcp: TcpTransportOptions;
   /** The addresses of the other peers, or those in `discover`. */
   readonly others: readonly string[];
+  /** For the client in this process. A long election timeout means a slow network or slow machines. */
+  readonly attemptTimeoutMs: number;
 }
 
 interface Peer {
@@ -119,7 +122,7 @@ export const DEFAULT_FOLDER = "quorate-data";
 const reachable = must("host:port with a port from 1 to 65535", isReachable);
 
 /** Rules for `ServiceOptions`. Options with the rule `anything` are checked by the component that receives them. */
-export const serviceRules: Rules<keyof ServiceOptions> = {
+const serviceRules: Rules<keyof ServiceOptions> = {
   data: folderPath,
   peers: must(
     'a string "id=host:port,..." or an object { id: "host:port" }',
@@ -151,11 +154,14 @@ export const serviceRules: Rules<keyof ServiceOptions> = {
   consistency: anything,
 };
 
-/** Applies environment variables and defaults to options that satisfy `serviceRules`. Throws `RAFT_INVALID_OPTION`. */
+/** Checks the options, those of the caller with `moreRules`, and applies environment variables and defaults. Throws `RAFT_INVALID_OPTION`. */
 export function serviceSettingsOf(
   given: ServiceOptions,
+  moreRules: Rules = {},
+  required: readonly string[] = [],
   environment = process.env,
 ): ServiceSettings {
+  checkOptions(given, { ...serviceRules, ...moreRules }, required);
   // An empty variable counts as absent, because templates of deployments produce those.
   const variable = (name: string): string | undefined =>
     environment[`QUORATE_${name}`] || undefined;
@@ -203,6 +209,7 @@ export function serviceSettingsOf(
     },
     tcp: { listen, secret, tls, revoked, insecure, maxClients },
     others: discover === undefined ? others : [discover].flat(),
+    attemptTimeoutMs: Math.max(DEFAULT_ATTEMPT_TIMEOUT_MS, 2 * (electionTimeoutMs ?? 0)),
   };
 }
 

@@ -1,4 +1,4 @@
-/** Prepares a locked data folder for the start of an embedded member. */
+/** Prepares a locked data folder for the start of its member. */
 
 import { existsSync } from "node:fs";
 import { readdir, writeFile } from "node:fs/promises";
@@ -21,14 +21,16 @@ import {
   syncFolder,
 } from "../util/folders.ts";
 import { GUARD, hasData, STATE } from "./data-folder.ts";
-import { isFromBuild } from "./identity.ts";
-import { ALONE, assertSameKind, isAlone, NOTE, USERS } from "./notes.ts";
+import { isFromBuild, withOwnAddress } from "./identity.ts";
+import { ALONE, assertSameKind, isAlone, NOTE } from "./notes.ts";
 import type { ServiceSettings } from "./options.ts";
 
 /** The state machine of a folder. `isIdle` returns whether a command stores nothing that its users would miss. */
 interface Owner {
   readonly name: string;
   readonly isIdle: (command: Uint8Array) => boolean;
+  /** Names of the files that it adds to the folder. */
+  readonly files?: readonly string[];
 }
 
 /**
@@ -46,17 +48,18 @@ const ENTRIES_PER_READ = 1000;
 const MAX_ENTRIES = 20_000;
 
 /**
- * Prepares the data folder, and records whether a new folder starts as a cluster of one. Rejects with `RAFT_WRONG_CLUSTER` like
- * `assertSameKind`, and with `RAFT_CORRUPT` if a cluster of one has a state but no log.
+ * Prepares the data folder, and records whether a new folder starts as a cluster of one. Resolves like `withOwnAddress`. Rejects with
+ * `RAFT_WRONG_CLUSTER` like `assertSameKind`, and with `RAFT_CORRUPT` if a cluster of one has a state but no log.
  */
-export function prepareFolder(
+export async function prepareFolder(
   settings: ServiceSettings,
   owner: Owner,
   logger: Logger,
-): Promise<void> {
-  return prepare(settings, owner, logger).catch((error: unknown) => {
+): Promise<ServiceSettings["member"]> {
+  await prepare(settings, owner, logger).catch((error: unknown) => {
     throw storageFailure(error, `cannot run the member of ${settings.data}`);
   });
+  return withOwnAddress(settings, settings.data);
 }
 
 async function prepare(settings: ServiceSettings, owner: Owner, logger: Logger): Promise<void> {
@@ -74,7 +77,7 @@ async function prepare(settings: ServiceSettings, owner: Owner, logger: Logger):
     await writeFile(join(folder, LOST_LOG), "", { mode: PRIVATE_FILE });
   }
   // The folder may be one with other files of the user.
-  const isPlain = (await readdir(folder)).every(isOwnName);
+  const isPlain = (await readdir(folder)).every((name) => isOwnName(name, owner));
   const wasAlone =
     isPlain && hasPeers && hasData(folder) && isAlone(folder) && (await isUnused(folder, owner));
   if (wasAlone || (isPlain && settings.member.id === undefined && (await isFromBuild(folder)))) {
@@ -96,8 +99,8 @@ async function prepare(settings: ServiceSettings, owner: Owner, logger: Logger):
   await syncFolder(folder);
 }
 
-function isOwnName(name: string): boolean {
-  const own = [...DATA, ALONE, LOCK_FILE, GITIGNORE, USERS];
+function isOwnName(name: string, { files = [] }: Owner): boolean {
+  const own = [...DATA, ALONE, LOCK_FILE, GITIGNORE, ...files];
   return own.includes(name) || name.startsWith(NOTE) || name.startsWith(UNUSED);
 }
 

@@ -1,7 +1,6 @@
 /** Starts and stops the member of `replicate`. */
 
 import { Calls } from "../client/calls.ts";
-import { DEFAULT_ATTEMPT_TIMEOUT_MS } from "../client/options.ts";
 import type { CallOptions } from "../client/options.ts";
 import { RaftError, storageFailure } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
@@ -14,18 +13,17 @@ import { RaftNode } from "../node/node.ts";
 import type { NodeOptions } from "../node/node.ts";
 import { withClients } from "../server/with-clients.ts";
 import type { MachineWithClients } from "../server/with-clients.ts";
+import { keepNote, logStart, SharedFolder } from "./notes.ts";
 import { fileStorage } from "../storage/file-storage.ts";
 import { MemoryConnection } from "../transport/memory.ts";
 import { TcpTransport } from "../transport/tcp.ts";
-import { anything, checkOptions, throwIfInvalid } from "../util/check-options.ts";
-import { createFolder, lockFolder } from "../util/folders.ts";
+import { anything, throwIfInvalid } from "../util/check-options.ts";
 import { lineLogger } from "../util/logging.ts";
 import { DefinitionCalls, MemberCalls } from "./calls.ts";
 import { handlerOf } from "./exchange.ts";
 import { liveness, readiness, respond } from "./http-responses.ts";
-import { addressFor, nameFor, withOwnAddress } from "./identity.ts";
-import { keepNote, logEvents, removeNote } from "./notes.ts";
-import { limitOfClose, serviceRules, serviceSettingsOf } from "./options.ts";
+import { withIdentity, withOwnAddress } from "./identity.ts";
+import { limitOfClose, serviceSettingsOf } from "./options.ts";
 import type { ReplicateOptions, ServiceSettings } from "./options.ts";
 import { prepareFolder } from "./prepare-folder.ts";
 
@@ -34,7 +32,6 @@ type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "wh
 /** @internal */
 export async function startReplica(options: Options) {
   const settings = settingsOf(options);
-  const { discover, electionTimeoutMs = 0 } = settings.member;
   let id = settings.member.id ?? "";
   const {
     logger = lineLogger(
@@ -52,7 +49,7 @@ export async function startReplica(options: Options) {
   const { transport = new TcpTransport(settings.tcp), timeoutMs, consistency } = options;
   const { storage = fileStorage(settings.data, settings.storage) } = options;
   const data = options.storage === undefined ? settings.data : undefined;
-  const unlock = data === undefined ? undefined : await lock(data);
+  const unlock = data === undefined ? undefined : await lock(new SharedFolder(settings));
   let endNote: (() => Promise<void>) | undefined;
   const stop = async (): Promise<void> => {
     await node?.stop();
@@ -62,21 +59,20 @@ export async function startReplica(options: Options) {
   try {
     const isIdle = ([first]: Uint8Array): boolean =>
       defined !== undefined && first === MARK.decision.charCodeAt(0);
-    if (data !== undefined) await prepareFolder(settings, { name, isIdle }, logger);
-    id ||= await nameFor(settings.data);
-    const own = await withOwnAddress(settings, data);
-    const { address = await addressFor(discover ?? []) } = own;
+    const prepared = await (data === undefined
+      ? withOwnAddress(settings, data)
+      : prepareFolder(settings, { name, isIdle }, logger));
+    const own = await withIdentity(prepared, settings.data, (named) => (id = named));
     const parts = { ...served, whileLeading, storage, transport, logger };
-    node = await RaftNode.start({ ...own, id, address, ...parts });
-    logEvents(node, logger);
-    logger.info(`listens on ${options.listen ?? address}, data in ${data ?? "its own storage"}`);
+    node = await RaftNode.start({ ...own, ...parts });
+    logStart(node, logger, options.listen ?? own.address, data ?? "its own storage");
     if (data !== undefined) endNote = keepNote(node, settings, logger);
     const client = new Calls({
-      endpoints: [address],
+      endpoints: [own.address as string],
       stateMachine: name,
       link: linkOf(node, transport, served),
       leaderAfter: node.leaderAfter.bind(node),
-      attemptTimeoutMs: Math.max(DEFAULT_ATTEMPT_TIMEOUT_MS, 2 * electionTimeoutMs),
+      attemptTimeoutMs: settings.attemptTimeoutMs,
       timeoutMs,
       consistency,
       maxPending: options.maxPending,
@@ -92,11 +88,11 @@ export async function startReplica(options: Options) {
 }
 
 function settingsOf(options: Options): ServiceSettings {
-  const rules = { ...serviceRules, storage: anything, transport: anything, maxPending: anything };
-  if ((options as Options | undefined)?.stateMachine === undefined)
-    checkOptions(options, { ...definitionRules, ...rules }, REQUIRED);
-  else checkOptions(options, { stateMachine: anything, whileLeading: anything, ...rules });
-  const settings = serviceSettingsOf(options);
+  const rules = { storage: anything, transport: anything, maxPending: anything };
+  const settings =
+    (options as Options | undefined)?.stateMachine === undefined
+      ? serviceSettingsOf(options, { ...definitionRules, ...rules }, REQUIRED)
+      : serviceSettingsOf(options, { stateMachine: anything, whileLeading: anything, ...rules });
   const excluded = (part: "storage" | "transport", others: object): string[] =>
     Object.entries(others).flatMap(([name, value]) =>
       options[part] && value !== undefined ? `${part} excludes ${name}` : [],
@@ -110,14 +106,14 @@ function settingsOf(options: Options): ServiceSettings {
 }
 
 /** Locks the data folder. Returns the function that releases it. */
-async function lock(data: string): Promise<() => Promise<void>> {
-  const unlock = await createFolder(data)
-    .then(() => lockFolder(data))
+async function lock(folder: SharedFolder): Promise<() => Promise<void>> {
+  const unlock = await folder
+    .lock(() => false)
     .catch((cause: unknown) => {
-      throw storageFailure(cause, `cannot run the member of ${data}`);
+      throw storageFailure(cause, `cannot run the member of ${folder.path}`);
     });
-  if (unlock !== undefined) return () => removeNote(data).then(unlock, unlock);
-  const text = `another member uses ${data}: give each one its own folder, with data or QUORATE_DATA`;
+  if (unlock !== undefined) return () => folder.removeNote().then(unlock, unlock);
+  const text = `another member uses ${folder.path}: give each one its own folder, with data or QUORATE_DATA`;
   throw new RaftError("RAFT_DATA_IN_USE", text);
 }
 

@@ -86,8 +86,8 @@ export function replicate<Result, Query, Answer, Command extends Uint8Array = Ui
 >;
 // The common form comes last, because TypeScript explains only why the last one does not fit.
 /**
- * Starts a member in this process. Without options, it is a durable cluster of one. For more members, it takes the options and the
- * environment variables of `embed`.
+ * Starts a member in this process. Without options, it is a durable cluster of one. For more members, set `peers` or `discover`,
+ * or their environment variables.
  *
  * ```ts
  * const counter = await replicate({ name: "counter", initial: { total: 0 }, apply: (state, add: number) => (state.total += add) });

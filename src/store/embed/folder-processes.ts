@@ -8,7 +8,9 @@ import { readdir } from "node:fs/promises";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
 import { createFolder, lockFolder, rm } from "../../raft/util/folders.ts";
-import { USERS } from "../../raft/service/notes.ts";
+
+/** Name of the subfolder of the data folder that has these subfolders. */
+export const USERS = "users";
 
 /** Registers this process. Returns the function that ends this, and that resolves with whether no other process is left. It never rejects. */
 export async function use(data: string): Promise<() => Promise<boolean>> {

@@ -1,13 +1,13 @@
 /** Runs an embedded member in its own thread or the service's thread: chooses a port, and writes the note file. */
 
 import { randomUUID } from "node:crypto";
-import { withOwnAddress } from "../../raft/service/identity.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { TcpTransport } from "../../raft/transport/tcp.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { prepareFolder } from "../../raft/service/prepare-folder.ts";
+import { USERS } from "./folder-processes.ts";
 import { HealthServer } from "./health-server.ts";
 import { runMember } from "./member.ts";
 import type { Member } from "./member.ts";
@@ -37,11 +37,11 @@ export async function serve(
   settings: Settings,
   { signal, logger, onNamed, onNote, onRenewable }: Service,
 ): Promise<void> {
-  const { data, tcp } = settings;
+  const { tcp } = settings;
   const transport = new TcpTransport(tcp);
   onRenewable((credentials) => transport.setCredentials(credentials));
-  await prepareFolder(settings, { name: STORE_NAME, isIdle }, logger);
-  const options = await withOwnAddress(settings, data);
+  const owner = { name: STORE_NAME, isIdle, files: [USERS] };
+  const options = await prepareFolder(settings, owner, logger);
   const machines = fingerprintOf(settings.machines);
   const path = `/${randomUUID()}`;
   const server = await HealthServer.listen("127.0.0.1:0", path);
