@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { connectOnce } from "../../src/raft/client/member-connection.ts";
+import { MemberConnection } from "../../src/raft/client/member-connection.ts";
 import { decode } from "../../src/raft/codec/msgpack.ts";
 import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import type { Clock } from "../../src/raft/interfaces/clock.ts";
@@ -137,7 +137,11 @@ export async function recordsIn(
 
 /** Sends a query to a running member, and returns the answer as it has arrived. */
 export async function askMember(address: string, link: ClientLink, bytes: string): Promise<object> {
-  const connection = await connectOnce(address, { link, clock: systemClock, timeoutMs: 30_000 });
+  const connection = await MemberConnection.open(address, {
+    link,
+    clock: systemClock,
+    timeoutMs: 30_000,
+  });
   try {
     const { value } = await connection.request({ type: "read", query: bytesOf(bytes) });
     // The counts of calls differ in each process, so only their types are compared.

@@ -4,14 +4,13 @@
  */
 
 import type { LogIndex, Confirmation } from "../core/types.ts";
-import { messageOf, rejection } from "../errors.ts";
 import type { Logger } from "../interfaces/logger.ts";
+import { encodeQuery, limitSize, MAX_QUERY_BYTES } from "../protocol/requests.ts";
 import { warnOfJsonBug } from "../util/logging.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import { abortSignal, checkOptions, milliseconds, oneOf } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
-import { encode } from "../codec/msgpack.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { KnownCluster } from "./known-cluster.ts";
 import { ReadRequest, WriteRequest } from "./operation.ts";
@@ -19,7 +18,6 @@ import type { OperationRequest, WriteConditions } from "./operation.ts";
 import { clientSettingsOf } from "./options.ts";
 import type { CallOptions, ClientSettings, ConnectOptions, ReadOptions } from "./options.ts";
 import { MAX_COMMAND_BYTES } from "../protocol/responses.ts";
-import { MAX_QUERY_BYTES } from "../protocol/requests.ts";
 
 /**
  * Converts the answer of a node. If it throws, the answer is invalid: the client closes the connection and repeats the call
@@ -94,7 +92,7 @@ export class Calls {
     rules: Rules = callRules,
     conditions: WriteConditions = NO_CONDITIONS,
   ): Promise<Value> {
-    limit("command", command, MAX_COMMAND_BYTES);
+    limitSize("command", command, MAX_COMMAND_BYTES);
     if (options !== NO_OPTIONS) checkOptions(options, rules);
     return this.#dispatcher.run(new WriteRequest(command, conditions), accept, options);
   }
@@ -108,7 +106,7 @@ export class Calls {
   ): Promise<Value> {
     if (options !== NO_OPTIONS) checkOptions(options, readRules);
     const type = READ_TYPES[options.consistency ?? this.settings.consistency];
-    const request = new ReadRequest(type, queryBytes(query), false);
+    const request = new ReadRequest(type, encodeQuery(query), false);
     request.confirmation = confirmation;
     return this.#dispatcher.run(request, accept, options);
   }
@@ -126,7 +124,7 @@ export class Calls {
     { signal, timeoutMs = Infinity, consistency = "linearizable" }: ReadOptions,
     timeline?: string,
   ): Promise<Value> {
-    const request = new ReadRequest(READ_TYPES[consistency], queryBytes(query), true, timeline);
+    const request = new ReadRequest(READ_TYPES[consistency], encodeQuery(query), true, timeline);
     const send = (): Promise<Value> => this.#dispatcher.run(request, accept, { signal, timeoutMs });
     // If the addresses are wrong, the caller would wait forever.
     if (timeoutMs === Infinity && !this.hasAnswered)
@@ -141,7 +139,7 @@ export class Calls {
     options: CallOptions = {},
   ): Promise<Value> {
     checkOptions(options, callRules);
-    if (request.type === "members") limit("change", request.query, MAX_QUERY_BYTES);
+    if (request.type === "members") limitSize("change", request.query, MAX_QUERY_BYTES);
     return this.#dispatcher.run(request, accept, options);
   }
 
@@ -149,22 +147,4 @@ export class Calls {
     this.#closing.abort();
     await this.#dispatcher.close();
   }
-}
-
-/** Encodes a query. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
-export function queryBytes(query: unknown): Uint8Array {
-  let bytes: Uint8Array;
-  try {
-    bytes = encode(query);
-  } catch (cause) {
-    const text = `the query is not plain data: ${messageOf(cause)}`;
-    throw rejection("RAFT_INVALID_COMMAND", text, { cause });
-  }
-  limit("query", bytes, MAX_QUERY_BYTES);
-  return bytes;
-}
-
-function limit(what: string, { length }: Uint8Array, max: number): void {
-  if (length <= max) return;
-  throw rejection("RAFT_TOO_LARGE", `the ${what} has ${length} bytes; the maximum is ${max}`);
 }

@@ -1,6 +1,5 @@
 /** A client for one specific member. It requests the member's status, diagnostics and backups, and can repair the member. */
 
-import { arrayFrom, malformed, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { unpackChecked } from "../codec/rules.ts";
 import { repairedRule } from "../codec/verification.ts";
 import { isRaftError, RaftError } from "../errors.ts";
@@ -16,9 +15,8 @@ import { membersFrom, statusFrom } from "../protocol/status.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
 import { identifier, listOf, throwIfInvalid, withOptions } from "../util/check-options.ts";
 import { onAbort, pause, Scope } from "../util/scope.ts";
-import { Calls, queryBytes } from "./calls.ts";
-import { connectOnce } from "./member-connection.ts";
-import type { MemberConnection } from "./member-connection.ts";
+import { Calls } from "./calls.ts";
+import { MemberConnection } from "./member-connection.ts";
 import { clientSettingsOf } from "./options.ts";
 import type { RaftClientOptions } from "./options.ts";
 
@@ -96,7 +94,7 @@ export class MemberClient implements AsyncDisposable {
   /** Returns the answer of the member `id` to a local read. @internal */
   async readLocal(id: string, query: unknown): Promise<unknown> {
     const connection = await this.#connectTo(id, this.#calls.closing);
-    const request = connection.request({ type: "local-read", query: queryBytes(query) });
+    const request = connection.read("local-read", query);
     return (await request.finally(() => connection.close())).value;
   }
 
@@ -112,7 +110,7 @@ export class MemberClient implements AsyncDisposable {
     id?: string,
     { withoutLeader }: { readonly withoutLeader?: boolean | undefined } = {},
   ): Promise<CapturedState> {
-    return await backupOn(await this.#connectToOne(id), withoutLeader);
+    return await (await this.#connectToOne(id)).backup(withoutLeader);
   }
 
   /**
@@ -142,7 +140,12 @@ export class MemberClient implements AsyncDisposable {
   async found({ backup }: { readonly backup?: FirstState | undefined } = {}): Promise<
     readonly MemberStatus[]
   > {
-    const connection = await connectOnce(this.#address, this.#calls.settings, undefined, true);
+    const connection = await MemberConnection.open(
+      this.#address,
+      this.#calls.settings,
+      undefined,
+      true,
+    );
     try {
       const query = encodeMemberRequest(
         backup ? { ...backup, type: "restore", logBytes: backup.logBytes ?? 0 } : { type: "found" },
@@ -180,7 +183,7 @@ export class MemberClient implements AsyncDisposable {
     let connection: MemberConnection | undefined;
     try {
       connection = await opening;
-      return await statusOn(connection);
+      return await connection.status();
     } catch (error) {
       connection?.close();
       if (this.#relayed.get(id) === opening) this.#relayed.delete(id);
@@ -216,7 +219,7 @@ export class MemberClient implements AsyncDisposable {
 
   #connectToOne(id: string | undefined): Promise<MemberConnection> {
     return id === undefined
-      ? connectOnce(this.#address, this.#calls.settings)
+      ? MemberConnection.open(this.#address, this.#calls.settings)
       : this.#connectTo(id);
   }
 
@@ -227,9 +230,13 @@ export class MemberClient implements AsyncDisposable {
         this.#link.connect(address, handler, opening, TO_MEMBER + id),
       close: () => this.#link.close(),
     };
-    const connection = await connectOnce(this.#address, { ...this.#calls.settings, link }, signal);
+    const connection = await MemberConnection.open(
+      this.#address,
+      { ...this.#calls.settings, link },
+      signal,
+    );
     try {
-      const found = await statusOn(connection);
+      const found = await connection.status();
       if (found.id === id) return connection;
       const text = `${found.id} at ${this.#address} cannot reach ${id}`;
       throw new RaftError("RAFT_CONNECTION_LOST", text);
@@ -238,35 +245,6 @@ export class MemberClient implements AsyncDisposable {
       throw error;
     }
   }
-}
-
-/** Starts a backup. Closes the connection after a failure, or when the reading of the chunks ends. */
-export async function backupOn(
-  connection: MemberConnection,
-  isLocal: boolean = false,
-): Promise<CapturedState> {
-  const first: RequestBody = isLocal ? { type: "local-backup" } : { type: "backup", part: 0 };
-  try {
-    const { index, value } = await connection.request(first);
-    const [term, time, name, uid, logBytes] = arrayFrom(value);
-    const chunks = chunksFrom(connection);
-    return {
-      stateMachine: stringFrom(name),
-      clusterUid: stringFrom(uid),
-      index,
-      term: naturalFrom(term),
-      time: naturalFrom(time),
-      logBytes: naturalFrom(logBytes),
-      chunks,
-    };
-  } catch (error) {
-    connection.close();
-    throw error;
-  }
-}
-
-async function statusOn(connection: MemberConnection): Promise<RemoteStatus> {
-  return statusFrom((await connection.request({ type: "status" })).value);
 }
 
 /** Sends the state of a backup. The empty part at the end tells the member that all chunks were read without an error. */
@@ -281,19 +259,6 @@ async function upload(
         state: chunk.subarray(at, at + TARGET_FRAME_BYTES),
       });
   await connection.request({ type: "upload", state: new Uint8Array() });
-}
-
-async function* chunksFrom(connection: MemberConnection): AsyncGenerator<Uint8Array> {
-  try {
-    for (let part = 1; ; part += 1) {
-      const { value } = await connection.request({ type: "backup", part });
-      if (value === null) return;
-      if (!(value instanceof Uint8Array)) throw malformed("part of a backup");
-      yield value;
-    }
-  } finally {
-    connection.close();
-  }
 }
 
 /**

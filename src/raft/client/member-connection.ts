@@ -1,10 +1,15 @@
 /** Connections for single questions to one member, without sessions and retries. */
 
+import { arrayFrom, malformed, naturalFrom, stringFrom } from "../codec/msgpack.ts";
 import { rejection } from "../errors.ts";
 import type { RaftError } from "../errors.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import type { CapturedState } from "../interfaces/state-machine.ts";
 import type { RequestBody } from "../protocol/requests.ts";
+import { encodeQuery } from "../protocol/requests.ts";
 import type { ClientResponse, DoneResponse } from "../protocol/responses.ts";
 import { statusFrom } from "../protocol/status.ts";
+import type { RemoteStatus } from "../protocol/status.ts";
 import { pause } from "../util/scope.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ClientSettings } from "./options.ts";
@@ -20,49 +25,100 @@ interface Waiting {
 const IGNORED: Waiting = { resolve: () => undefined, reject: () => undefined };
 
 /** A connection for requests that must not be repeated on another one. */
-export interface MemberConnection {
-  /** Sends a request and resolves with the response. Rejects if the member returns an error or the connection fails. */
-  request(body: RequestBody): Promise<DoneResponse>;
-  close(): void;
-}
+export class MemberConnection {
+  readonly #connection: ClientConnection<Waiting>;
+  #lost: RaftError | undefined;
 
-/**
- * Opens a connection to `address`, without retries. Rejects with the link's error if that fails. A request on the connection rejects with
- * `RAFT_TIMEOUT` if its answer takes longer than `timeoutMs`. A request that waits on the member has no limit. With `isWatched`, it rejects
- * if the member no longer answers other requests.
- */
-export async function connectOnce(
-  address: string,
-  { link, clock, timeoutMs }: Pick<ClientSettings, "link" | "clock" | "timeoutMs">,
-  signal?: AbortSignal,
-  isWatched: boolean = false,
-): Promise<MemberConnection> {
-  let lost: RaftError | undefined;
-  const events = {
-    onResponse(waiting: Waiting, response: ClientResponse): void {
-      if (response.type === "done") waiting.resolve(response);
-      else waiting.reject(response.error);
-    },
-    onSilence(): void {
-      if (isWatched) connection.send([{ owner: IGNORED, body: { type: "status" } }]);
-    },
-    onFrameEnd: () => undefined,
-    onCluster: () => undefined,
-    onLost(unanswered: readonly Waiting[], error: RaftError): void {
-      lost = error;
-      for (const waiting of unanswered) waiting.reject(error);
-    },
-  };
-  const connection: ClientConnection<Waiting> = new ClientConnection(events, clock, timeoutMs);
-  await connection.open(link, { address, firstStepMs: timeoutMs, stepMs: timeoutMs }, signal);
-  return {
-    request: (body) =>
-      new Promise((resolve, reject) => {
-        if (lost !== undefined) return reject(lost);
-        connection.send([{ owner: { resolve, reject }, body }]);
-      }),
-    close: () => connection.close(rejection("RAFT_STOPPED", "the connection was closed")),
-  };
+  /**
+   * Opens a connection to `address`, without retries. Rejects with the link's error if that fails. A request on the connection rejects with
+   * `RAFT_TIMEOUT` if its answer takes longer than `timeoutMs`. A request that waits on the member has no limit. With `isWatched`, it rejects
+   * if the member no longer answers other requests.
+   */
+  static async open(
+    address: string,
+    { link, clock, timeoutMs }: Pick<ClientSettings, "link" | "clock" | "timeoutMs">,
+    signal?: AbortSignal,
+    isWatched: boolean = false,
+  ): Promise<MemberConnection> {
+    const opened = new MemberConnection(clock, timeoutMs, isWatched);
+    const target = { address, firstStepMs: timeoutMs, stepMs: timeoutMs };
+    await opened.#connection.open(link, target, signal);
+    return opened;
+  }
+
+  private constructor(clock: Clock, timeoutMs: number, isWatched: boolean) {
+    const events = {
+      onResponse(waiting: Waiting, response: ClientResponse): void {
+        if (response.type === "done") waiting.resolve(response);
+        else waiting.reject(response.error);
+      },
+      onSilence: (): void => {
+        if (isWatched) this.#connection.send([{ owner: IGNORED, body: { type: "status" } }]);
+      },
+      onFrameEnd: () => undefined,
+      onCluster: () => undefined,
+      onLost: (unanswered: readonly Waiting[], error: RaftError): void => {
+        this.#lost = error;
+        for (const waiting of unanswered) waiting.reject(error);
+      },
+    };
+    this.#connection = new ClientConnection(events, clock, timeoutMs);
+  }
+
+  /** Sends a request and resolves with the response. Rejects if the member returns an error or the connection fails. */
+  request(body: RequestBody): Promise<DoneResponse> {
+    return new Promise((resolve, reject) => {
+      if (this.#lost !== undefined) return reject(this.#lost);
+      this.#connection.send([{ owner: { resolve, reject }, body }]);
+    });
+  }
+
+  async status(): Promise<RemoteStatus> {
+    return statusFrom((await this.request({ type: "status" })).value);
+  }
+
+  /** Sends a query. Throws like `encodeQuery`. */
+  read(type: "read" | "lease-read" | "local-read", query: unknown): Promise<DoneResponse> {
+    return this.request({ type, query: encodeQuery(query) });
+  }
+
+  /** Starts a backup. Closes the connection after a failure, or when the reading of the chunks ends. */
+  async backup(isLocal: boolean = false): Promise<CapturedState> {
+    const first: RequestBody = isLocal ? { type: "local-backup" } : { type: "backup", part: 0 };
+    try {
+      const { index, value } = await this.request(first);
+      const [term, time, name, uid, logBytes] = arrayFrom(value);
+      return {
+        stateMachine: stringFrom(name),
+        clusterUid: stringFrom(uid),
+        index,
+        term: naturalFrom(term),
+        time: naturalFrom(time),
+        logBytes: naturalFrom(logBytes),
+        chunks: this.#chunks(),
+      };
+    } catch (error) {
+      this.close();
+      throw error;
+    }
+  }
+
+  close(): void {
+    this.#connection.close(rejection("RAFT_STOPPED", "the connection was closed"));
+  }
+
+  async *#chunks(): AsyncGenerator<Uint8Array> {
+    try {
+      for (let part = 1; ; part += 1) {
+        const { value } = await this.request({ type: "backup", part });
+        if (value === null) return;
+        if (!(value instanceof Uint8Array)) throw malformed("part of a backup");
+        yield value;
+      }
+    } finally {
+      this.close();
+    }
+  }
 }
 
 /**
@@ -80,8 +136,12 @@ export async function reachesLeader(
     if (signal.aborted) return false;
     let connection: MemberConnection | undefined;
     try {
-      connection = await connectOnce(address, { link, clock, timeoutMs: attemptTimeoutMs }, signal);
-      const status = statusFrom((await connection.request({ type: "status" })).value);
+      connection = await MemberConnection.open(
+        address,
+        { link, clock, timeoutMs: attemptTimeoutMs },
+        signal,
+      );
+      const status = await connection.status();
       return status.role === "leader" && status.clusterUid === clusterUid && !signal.aborted;
     } catch {
       // The relay is still needed.

@@ -18,7 +18,7 @@ import { onAbort, Scope } from "../util/scope.ts";
 import { lateTimers } from "./connection.ts";
 import type { ClientConnection } from "./connection.ts";
 import type { KnownCluster } from "./known-cluster.ts";
-import { connectOnce } from "./member-connection.ts";
+import { MemberConnection } from "./member-connection.ts";
 import type { ClientSettings, LeaderAfter } from "./options.ts";
 
 /** Time for which a member may be silent before the client asks for a new leader, as a fraction of `attemptTimeoutMs`. */
@@ -138,7 +138,7 @@ export class SuccessorWatch {
       const address = others[(first + attempt) % others.length];
       if (address === undefined) break;
       try {
-        const other = await connectOnce(address, settings, signal);
+        const other = await MemberConnection.open(address, settings, signal);
         const stopWatching = onAbort(signal, () => other.close());
         return await successorOf(member, signal, async (term) => {
           signal.throwIfAborted();

@@ -17,6 +17,7 @@
 import { decode, encode } from "../codec/msgpack.ts";
 import { isHarmless } from "../codec/msgpack-reader.ts";
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
+import { messageOf, rejection } from "../errors.ts";
 import { sessionCommandBytes, writeSessionCommand } from "./sessions.ts";
 import type { SessionCommand } from "./sessions.ts";
 import {
@@ -305,4 +306,23 @@ function queryIn(body: Uint8Array): unknown {
     throw badFrame(`contains a query of ${body.length} bytes; the maximum is ${MAX_QUERY_BYTES}`);
   if (body.length > 256 && !isHarmless(body, Infinity)) throw badFrame("contains an invalid query");
   return decode(body);
+}
+
+/** Encodes a query. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
+export function encodeQuery(query: unknown): Uint8Array {
+  let bytes: Uint8Array;
+  try {
+    bytes = encode(query);
+  } catch (cause) {
+    const text = `the query is not plain data: ${messageOf(cause)}`;
+    throw rejection("RAFT_INVALID_COMMAND", text, { cause });
+  }
+  limitSize("query", bytes, MAX_QUERY_BYTES);
+  return bytes;
+}
+
+/** Throws `RAFT_TOO_LARGE`. */
+export function limitSize(what: string, { length }: Uint8Array, max: number): void {
+  if (length <= max) return;
+  throw rejection("RAFT_TOO_LARGE", `the ${what} has ${length} bytes; the maximum is ${max}`);
 }

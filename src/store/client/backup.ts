@@ -2,9 +2,7 @@
 
 import { Readable } from "node:stream";
 import type { Calls } from "../../raft/client/calls.ts";
-import { backupOn } from "../../raft/client/member-client.ts";
-import { connectOnce } from "../../raft/client/member-connection.ts";
-import type { MemberConnection } from "../../raft/client/member-connection.ts";
+import { MemberConnection } from "../../raft/client/member-connection.ts";
 import { encodeBackup } from "../../raft/codec/backups.ts";
 import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
 import type { CapturedState } from "../../raft/interfaces/state-machine.ts";
@@ -40,8 +38,8 @@ async function capture(
   const failures: RaftError[] = [];
   for (const address of new Set([...settings.endpoints, ...members.map((each) => each.address)])) {
     try {
-      const connection = await connectOnce(address, settings);
-      const captured = await backupOn(connection);
+      const connection = await MemberConnection.open(address, settings);
+      const captured = await connection.backup();
       if (captured.clusterUid === clusterUid) return [connection, captured];
       connection.close();
       throw new RaftError("RAFT_WRONG_CLUSTER", "it belongs to another cluster");

@@ -4,20 +4,17 @@
  * the queries that the release in force lacks.
  */
 
-import { queryBytes } from "../../raft/client/calls.ts";
 import type { Accept, Calls } from "../../raft/client/calls.ts";
-import { connectOnce } from "../../raft/client/member-connection.ts";
-import type { MemberConnection } from "../../raft/client/member-connection.ts";
+import { MemberConnection } from "../../raft/client/member-connection.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
-import type { DoneResponse } from "../../raft/protocol/responses.ts";
-import { statusFrom } from "../../raft/protocol/status.ts";
 import { Scope } from "../../raft/util/scope.ts";
 
 /** Time in milliseconds for which queries go the usual way after another member has answered first. */
 const PAUSE_MS = 5000;
 
 type ReadType = "read" | "lease-read";
+type Answer = Readonly<{ index: number; value: unknown }>;
 
 export class NearbyQueries {
   readonly #calls: Calls;
@@ -92,11 +89,7 @@ export class NearbyQueries {
   }
 
   /** Asks the own member first, if that is likely to work. Never rejects, because the usual way then has the usual error. */
-  #try(
-    query: unknown,
-    options: ReadOptions,
-    now: number,
-  ): Promise<DoneResponse | undefined> | undefined {
+  #try(query: unknown, options: ReadOptions, now: number): Promise<Answer | undefined> | undefined {
     const { settings, cluster } = this.#calls;
     const { signal, consistency = settings.consistency } = options;
     const isKnown = cluster.uid !== "" && cluster.rollback === undefined;
@@ -128,7 +121,7 @@ export class NearbyQueries {
       );
     try {
       // The member may have restarted since the last query, which has ended the connection.
-      const send = () => call.race(this.#send(type, queryBytes(query)));
+      const send = () => call.race(this.#send(type, query));
       return (await send()) ?? (await send());
     } finally {
       call.dispose();
@@ -136,10 +129,10 @@ export class NearbyQueries {
   }
 
   /** Resolves with `undefined` if the connection has failed. Rejects with the error of the member. */
-  async #send(type: ReadType, query: Uint8Array): Promise<DoneResponse | undefined> {
+  async #send(type: ReadType, query: unknown): Promise<Answer | undefined> {
     const opening = (this.#connection ??= this.#connect());
     const connection = await opening.catch(() => undefined);
-    const done = await connection?.request({ type, query }).catch((error: unknown) => {
+    const done = await connection?.read(type, query).catch((error: unknown) => {
       if (isRaftError(error, "RAFT_CONNECTION_LOST") || isRaftError(error, "RAFT_TIMEOUT"))
         return undefined;
       throw error;
@@ -153,9 +146,9 @@ export class NearbyQueries {
 
   async #connect(): Promise<MemberConnection> {
     const { settings, closing, cluster } = this.#calls;
-    const connection = await connectOnce(this.#address, settings, closing, true);
+    const connection = await MemberConnection.open(this.#address, settings, closing, true);
     try {
-      const { clusterUid } = statusFrom((await connection.request({ type: "status" })).value);
+      const { clusterUid } = await connection.status();
       if (clusterUid === cluster.uid) return connection;
       throw rejection("RAFT_WRONG_CLUSTER", "the member does not belong to the client's cluster");
     } catch (error) {

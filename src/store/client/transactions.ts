@@ -4,7 +4,8 @@
  */
 
 import { callRules } from "../../raft/client/calls.ts";
-import type { CallOptions, ClientSettings } from "../../raft/client/options.ts";
+import type { Calls } from "../../raft/client/calls.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
 import { retryDelay } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
@@ -204,7 +205,7 @@ interface Shared {
   readonly calls: StoreCalls;
   readonly ids: JobIds;
   readonly turns: Turns;
-  readonly settings: ClientSettings;
+  readonly settings: Calls["settings"];
 }
 
 /** One call of `Client.transaction` with a function. */

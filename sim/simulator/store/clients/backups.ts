@@ -3,8 +3,7 @@
  * before the request. `faithful-snapshots`: it equals the model at its index.
  */
 
-import { backupOn } from "../../../../src/raft/client/member-client.ts";
-import { connectOnce } from "../../../../src/raft/client/member-connection.ts";
+import { MemberConnection } from "../../../../src/raft/client/member-connection.ts";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
 import { readBackup } from "../../cluster/recovery.ts";
@@ -60,12 +59,15 @@ export function takeBackups(world: WorkloadWorld<never>): void {
 async function backUp(
   world: WorkloadWorld<never>,
   view: NodeView,
-  settings: Parameters<typeof connectOnce>[1],
+  settings: Parameters<typeof MemberConnection.open>[1],
 ): Promise<void> {
   const ghost = world.ghost();
   const committed = ghost.golden.lastIndex;
-  const backup = await connectOnce(world.network.network.addresses.of(view.slot), settings)
-    .then((connection) => backupOn(connection))
+  const backup = await MemberConnection.open(
+    world.network.network.addresses.of(view.slot),
+    settings,
+  )
+    .then((connection) => connection.backup())
     .then(readBackup)
     .catch(ignoreFault);
   if (backup === undefined || world.ghost() !== ghost) return;
