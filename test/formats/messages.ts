@@ -23,8 +23,8 @@ import {
   encodeSessionCommand,
   packSessionResult,
   sessionResultFrom,
-} from "../../src/raft/protocol/sessions.ts";
-import type { SessionCommand, SessionResult } from "../../src/raft/protocol/sessions.ts";
+} from "../../src/raft/codec/sessions.ts";
+import type { SessionCommand, SessionResult } from "../../src/raft/codec/sessions.ts";
 import { packStatus, statusFrom } from "../../src/raft/protocol/status.ts";
 import type { RemoteStatus } from "../../src/raft/protocol/status.ts";
 import { decodeMessage, encodeMessage } from "../../src/raft/transport/messages.ts";

@@ -18,7 +18,7 @@ import { Client } from "../../src/store/client/client.ts";
 import { encodeCommand } from "../../src/store/protocol/commands.ts";
 import type { MachineQuery } from "../../src/store/protocol/queries.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
-import { encodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../src/raft/codec/sessions.ts";
 import { fileStorage } from "../../src/raft/storage/file-storage.ts";
 import { createToken } from "../../src/raft/transport/tokens.ts";
 import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";

@@ -14,7 +14,7 @@ import type { StoreCommand } from "../../src/store/protocol/commands.ts";
 import { defineMachine, table } from "../../src/store/protocol/define-machine.ts";
 import { unpackQuery } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
-import { decodeSessionCommand } from "../../src/raft/protocol/sessions.ts";
+import { decodeSessionCommand } from "../../src/raft/codec/sessions.ts";
 import { decodeSnapshot } from "../../src/raft/tables/records.ts";
 import { ManualTimers } from "../support/manual-clock.ts";
 

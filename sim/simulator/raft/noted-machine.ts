@@ -5,7 +5,7 @@
 
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { withSessions } from "../../../src/raft/server/sessions.ts";
 import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { splitSnapshots } from "../../../src/raft/tables/records.ts";

@@ -6,7 +6,7 @@ import { attributed, encodeCommand, stamped } from "../../../src/store/protocol/
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { MAX_VALUE_LENGTH } from "../../../src/store/protocol/values.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { EARLIEST_MS } from "../../simulator/engine/wall-clock.ts";
 import { oddCommand } from "../../simulator/store/features/hostile/odd-requests.ts";
 import { randomCommand } from "../../simulator/store/clients/random-command.ts";

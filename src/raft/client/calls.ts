@@ -6,10 +6,10 @@
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { encodeQuery, limitSize, MAX_QUERY_BYTES } from "../protocol/requests.ts";
+import { callRules, checkOptions, readRules } from "../util/check-options.ts";
 import { warnOfJsonBug } from "../util/logging.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
-import { abortSignal, checkOptions, milliseconds, oneOf } from "../util/check-options.ts";
 import type { Rules } from "../util/check-options.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { KnownCluster } from "./known-cluster.ts";
@@ -25,12 +25,7 @@ import { MAX_COMMAND_BYTES } from "../protocol/responses.ts";
  */
 export type Accept<Value> = (index: LogIndex, value: unknown) => Value | Promise<Value>;
 
-export const callRules: Rules<keyof CallOptions> = { signal: abortSignal, timeoutMs: milliseconds };
 const READ_TYPES = { linearizable: "read", lease: "lease-read", local: "local-read" } as const;
-export const readRules: Rules<keyof ReadOptions> = {
-  ...callRules,
-  consistency: oneOf(...Object.keys(READ_TYPES)),
-};
 
 const NO_OPTIONS: CallOptions = {};
 const NO_CONDITIONS: WriteConditions = {};

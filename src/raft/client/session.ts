@@ -10,7 +10,7 @@ import type { LogIndex } from "../core/types.ts";
 import { retryDelay } from "./options.ts";
 import type { ClientSettings } from "./options.ts";
 import { randomBits } from "../util/random.ts";
-import { DEFAULT_RESULTS_PER_SESSION } from "../protocol/sessions.ts";
+import { DEFAULT_RESULTS_PER_SESSION } from "../codec/sessions.ts";
 
 /** The fields of a write that the session manager uses. */
 interface SessionWrite {

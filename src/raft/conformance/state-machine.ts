@@ -10,7 +10,7 @@
 import assert from "node:assert/strict";
 import { isDeepStrictEqual } from "node:util";
 import type { AppliedCommand, StateMachine } from "../interfaces/state-machine.ts";
-import { encodeSessionCommand } from "../protocol/sessions.ts";
+import { encodeSessionCommand } from "../codec/sessions.ts";
 import { withSessions } from "../server/sessions.ts";
 import { casesOf, EVERY_BYTE } from "./cases.ts";
 import type { ConformanceCase, Tests } from "./cases.ts";

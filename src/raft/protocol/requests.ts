@@ -18,8 +18,8 @@ import { decode, encode } from "../codec/msgpack.ts";
 import { isHarmless } from "../codec/msgpack-reader.ts";
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import { messageOf, rejection } from "../errors.ts";
-import { sessionCommandBytes, writeSessionCommand } from "./sessions.ts";
-import type { SessionCommand } from "./sessions.ts";
+import { sessionCommandBytes, writeSessionCommand } from "../codec/sessions.ts";
+import type { SessionCommand } from "../codec/sessions.ts";
 import {
   badFrame,
   MAX_CLIENT_FRAME_BYTES,

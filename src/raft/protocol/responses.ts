@@ -16,7 +16,7 @@
  * Received frames are checked while they are decoded. An invalid frame closes its connection and has no other effect.
  */
 
-import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
+import { arrayFrom, decode, encode, naturalFrom, roughSizeOf } from "../codec/msgpack.ts";
 import {
   anyText,
   arrayOf,
@@ -172,29 +172,6 @@ function itemsOfFrame(responses: readonly NodeItem[], first: number): readonly u
 /** Decodes a frame of responses. Throws `RAFT_BAD_FRAME` if it is invalid. Bytes in values are views of the frame. */
 export function decodeResponses(frame: Uint8Array): readonly NodeItem[] {
   return itemsOf(frame).map(itemFrom);
-}
-
-/**
- * Estimates the encoded size of plain data in bytes. Text can take up to three times as much, and small values slightly
- * less.
- */
-export function roughSizeOf(value: unknown): number {
-  if (typeof value === "string") return value.length;
-  if (typeof value === "number") return 8;
-  return typeof value === "object" && value !== null ? roughSizeOfObject(value) : 1;
-}
-
-/**
- * Estimates the size of an object. V8 does not inline a recursive function, so a single function for all values would take twice as long.
- */
-function roughSizeOfObject(value: object): number {
-  if (value instanceof Uint8Array) return value.length;
-  let size = 1;
-  // This runs for each result and each record, and iterators are slower in a recursive function.
-  if (Array.isArray(value))
-    for (let at = 0; at < value.length; at += 1) size += roughSizeOf(value[at]);
-  else for (const name in value) size += roughSizeOf((value as Record<string, unknown>)[name]);
-  return size;
 }
 
 function itemsOf(frame: Uint8Array): readonly unknown[] {

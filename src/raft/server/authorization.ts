@@ -11,8 +11,8 @@ import type { MemberStatus } from "../interfaces/members.ts";
 import type { Caller, Connection } from "../interfaces/transport.ts";
 import { memberRequestFrom } from "../protocol/requests.ts";
 import type { ClientRequest, MemberRequest } from "../protocol/requests.ts";
-import { decodeSessionCommand, payloadIn, withPayload } from "../protocol/sessions.ts";
-import type { SessionResult } from "../protocol/sessions.ts";
+import { decodeSessionCommand, payloadIn, withPayload } from "../codec/sessions.ts";
+import type { SessionResult } from "../codec/sessions.ts";
 import type { RemoteStatus } from "../protocol/status.ts";
 
 /** An action that needs a higher role than `application`. */

@@ -8,13 +8,20 @@
  */
 
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
-import { arrayFrom, decode, detached, encode, malformed, naturalFrom } from "../codec/msgpack.ts";
+import {
+  arrayFrom,
+  decode,
+  detached,
+  encode,
+  malformed,
+  naturalFrom,
+  roughSizeOf,
+} from "../codec/msgpack.ts";
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
-import { roughSizeOf } from "../protocol/responses.ts";
-import { limitsFrom, numbersOf } from "../protocol/sessions.ts";
-import type { AppliedResult, Refused, SessionLimits } from "../protocol/sessions.ts";
+import { limitsFrom, numbersOf } from "../codec/sessions.ts";
+import type { AppliedResult, Refused, SessionLimits } from "../codec/sessions.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
 import type { Queued } from "../util/linked-queue.ts";

@@ -5,8 +5,8 @@ import type { Clock } from "../interfaces/clock.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
-import { packSessionResult, payloadIn, withLimits } from "../protocol/sessions.ts";
-import type { SessionLimits, SessionResult } from "../protocol/sessions.ts";
+import { packSessionResult, payloadIn, withLimits } from "../codec/sessions.ts";
+import type { SessionLimits, SessionResult } from "../codec/sessions.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { BOUNDS } from "../util/bounds.ts";
 import {

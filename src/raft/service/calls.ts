@@ -1,6 +1,13 @@
 /** The calls of `replicate`. Commands go through a client with a session, and reads go straight to the member. */
 
-import { callRules, readRules } from "../client/calls.ts";
+import {
+  anyFunction,
+  callRules,
+  checkOptions,
+  integer,
+  readRules,
+  throwIfInvalid,
+} from "../util/check-options.ts";
 import type { Calls } from "../client/calls.ts";
 import { RaftClient } from "../client/client.ts";
 import type { Batcher, WriteConditions } from "../client/operation.ts";
@@ -12,7 +19,6 @@ import type { Machine } from "../json/machine.ts";
 import { fromText, toText } from "../json/values.ts";
 import type { RaftNode } from "../node/node.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
-import { anyFunction, checkOptions, integer, throwIfInvalid } from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";

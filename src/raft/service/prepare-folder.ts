@@ -8,7 +8,7 @@ import type { Entry } from "../core/types.ts";
 import { RaftError, storageFailure } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import type { Logger } from "../interfaces/logger.ts";
-import { decodeSessionCommand } from "../protocol/sessions.ts";
+import { decodeSessionCommand } from "../codec/sessions.ts";
 import { readOnlyFolder } from "../storage/log/file-folder.ts";
 import { LogInspection } from "../storage/log/inspection.ts";
 import {

@@ -4,7 +4,6 @@
  * outlives it, is the host: it opens the database first, and closes it last.
  */
 
-import { once } from "node:events";
 import type { MessagePort } from "node:worker_threads";
 import { pagesIn, recordIn } from "./level-database.ts";
 import type { Database, DatabaseHost, Opening } from "./level-database.ts";
@@ -14,7 +13,7 @@ export class LevelHost implements DatabaseHost, StoreReader {
   #database: Database | undefined;
   #changing: Promise<void> = Promise.resolve();
 
-  /** Serves `hostBehind` in another thread. When that thread has ended, call `hold` without a database. */
+  /** Serves `hostedTables` in another thread. When that thread has ended, call `hold` without a database. */
   listen(port: MessagePort): void {
     port.on("message", (opening: Opening | undefined) => {
       void this.hold(opening).then(() => port.postMessage("done", []));
@@ -43,14 +42,4 @@ export class LevelHost implements DatabaseHost, StoreReader {
   pages(keys: StoreKeys): AsyncGenerator<readonly TableRecord[]> {
     return pagesIn(this.#database, keys);
   }
-}
-
-/** Returns the host that listens at the other end of a port. A call must have ended before the next one. */
-export function hostBehind(port: MessagePort): DatabaseHost {
-  return {
-    async hold(opening) {
-      port.postMessage(opening, []);
-      await once(port, "message");
-    },
-  };
 }

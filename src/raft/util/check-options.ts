@@ -266,3 +266,13 @@ export const stateMachineRule: Rule = (name, value) => {
   const lacking = hasMethods("open", "flush", "readNotes", "close")(`${name}.durable`, durable);
   return [...problems, ...lacking.map((problem) => `${problem}: ${rule}`)];
 };
+
+/** The rules for `CallOptions` and `ReadOptions`. */
+export const callRules: Rules<"signal" | "timeoutMs"> = {
+  signal: abortSignal,
+  timeoutMs: milliseconds,
+};
+export const readRules: Rules<"signal" | "timeoutMs" | "consistency"> = {
+  ...callRules,
+  consistency: oneOf("linearizable", "lease", "local"),
+};

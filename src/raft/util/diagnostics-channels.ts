@@ -9,13 +9,6 @@ import type { LogIndex, Role, Term } from "../core/types.ts";
 /** The number of answered writes and reads, and the time in milliseconds for which all of them have waited. */
 type Traffic = Readonly<Record<"writes" | "writeMs" | "reads" | "readMs", number>>;
 
-/** The running totals of a command or a query of a machine. `ms` is the time for which its code has run. */
-export interface CallCount extends Record<"calls" | "errors" | "conflicts" | "ms", number> {
-  readonly kind: "command" | "query";
-  readonly machine: string;
-  readonly name: string;
-}
-
 /** The events by the name of their channel. `member` is the name of the member that reports the event. */
 export interface MonitoringEvents {
   /** The role or the term of a member has changed. An election begins when a member becomes a candidate. */
@@ -42,11 +35,6 @@ export interface MonitoringEvents {
     readonly clients: number;
     /** Number of requests that have failed, by error code. Clients repeat most of them. */
     readonly errors: Readonly<Record<string, number>>;
-  };
-  /** Published when a member of the store begins a turn of commands or queries. It keeps updating the same `counts`. */
-  readonly "quorate:calls": {
-    readonly member: string;
-    readonly counts: readonly Readonly<CallCount>[];
   };
   /** A member has closed a connection because its handshake has failed, for example with a wrong secret. */
   readonly "quorate:refusal": { readonly member: string };
@@ -103,24 +91,9 @@ export interface MonitoringEvents {
   readonly "quorate:retry": { readonly code: string };
   /** A member has lost its connection to the member `peer`. */
   readonly "quorate:disconnect": { readonly member: string; readonly peer: string };
-  /**
-   * An event of a two-phase commit. `"committed"` and `"aborted"`: recovery has finished a change in a source. `"failed"`: a call made by
-   * recovery or by `run` has failed. In each round, recovery also reports the changes that it must leave prepared. `"unknown-source"`: this
-   * process lacks the source. `"foreign"`: this cluster never had the change's record, or lost it in a rollback.
-   */
-  readonly "quorate:two-phase": {
-    readonly type: "committed" | "aborted" | "failed" | "unknown-source" | "foreign";
-    /** The name that was passed to `twoPhase`. */
-    readonly name: string;
-    readonly source?: string | undefined;
-    /** The id of the transaction. */
-    readonly id?: string | undefined;
-    readonly message: string;
-    readonly error?: unknown;
-  };
 }
 
-interface EventChannel<Name extends keyof MonitoringEvents> {
+export interface EventChannel<Name extends keyof MonitoringEvents> {
   /** Check this before you create an event. */
   readonly hasSubscribers: boolean;
   publish(event: MonitoringEvents[Name]): void;
@@ -129,7 +102,6 @@ interface EventChannel<Name extends keyof MonitoringEvents> {
 export const roleChannel: EventChannel<"quorate:role"> = channel("quorate:role");
 export const turnChannel: EventChannel<"quorate:turn"> = channel("quorate:turn");
 export const requestsChannel: EventChannel<"quorate:requests"> = channel("quorate:requests");
-export const callsChannel: EventChannel<"quorate:calls"> = channel("quorate:calls");
 export const refusalChannel: EventChannel<"quorate:refusal"> = channel("quorate:refusal");
 export const syncChannel: EventChannel<"quorate:sync"> = channel("quorate:sync");
 export const diskChannel: EventChannel<"quorate:disk"> = channel("quorate:disk");
@@ -141,4 +113,3 @@ export const certificateChannel: EventChannel<"quorate:certificate"> =
   channel("quorate:certificate");
 export const retryChannel: EventChannel<"quorate:retry"> = channel("quorate:retry");
 export const disconnectChannel: EventChannel<"quorate:disconnect"> = channel("quorate:disconnect");
-export const twoPhaseChannel: EventChannel<"quorate:two-phase"> = channel("quorate:two-phase");

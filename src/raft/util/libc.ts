@@ -51,6 +51,11 @@ export function spareMemory(): number {
   return Math.min(totalmem(), process.constrainedMemory() || Infinity) - 256 * 2 ** 20;
 }
 
+/** Returns the size for a cache: an eighth in a container of 256 MiB, and all of it from 384 MiB on. */
+export function fittedCache(bytes: number): number {
+  return Math.floor(bytes * Math.min(1, Math.max(1 / 8, spareMemory() / 2 ** 27)));
+}
+
 /** Makes glibc return all freed memory to the system now. */
 export function returnFreedMemory(): void {
   callGlibc("int malloc_trim(size_t)", 0);

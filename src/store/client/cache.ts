@@ -1,19 +1,19 @@
 /** A copy of some keys in the memory of a client, which follows every change. */
 
 import { isDate } from "node:util/types";
-import { callRules } from "../../raft/client/calls.ts";
-import type { Calls } from "../../raft/client/calls.ts";
-import type { CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
-import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
-import type { Logger } from "../../raft/interfaces/logger.ts";
 import {
+  callRules,
   checkOptions,
   format,
   integer,
   isObject,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import type { Calls } from "../../raft/client/calls.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
+import type { Logger } from "../../raft/interfaces/logger.ts";
 import { prefixRule } from "../protocol/changes.ts";
 import type { KeyChange } from "../protocol/changes.ts";
 import type { PlainValue } from "../protocol/values.ts";

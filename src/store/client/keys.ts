@@ -1,17 +1,17 @@
 /** Options and results of the client's key operations, and their conversion from the members' answers. */
 
-import { callRules } from "../../raft/client/calls.ts";
-import type { CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
-import { rejection } from "../../raft/errors.ts";
-import type { Applied } from "../../raft/interfaces/results.ts";
 import {
   anything,
+  callRules,
   isObject,
   must,
   trueOrFalse,
   validateOptions,
 } from "../../raft/util/check-options.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { rejection } from "../../raft/errors.ts";
+import type { Applied } from "../../raft/interfaces/results.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
 import { expiryIn, keyOperations } from "../protocol/keys.ts";

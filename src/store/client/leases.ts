@@ -1,14 +1,13 @@
 /** The leases of a client, and the keys that belong to them. */
 
 import { hostname } from "node:os";
-import { callRules } from "../../raft/client/calls.ts";
+import { callRules, checkOptions } from "../../raft/util/check-options.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Applied } from "../../raft/interfaces/results.ts";
-import { checkOptions } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import type { StoreCommand, ResultOf } from "../protocol/commands.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";

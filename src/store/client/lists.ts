@@ -1,9 +1,8 @@
 /** Lists queues, schedules, subscriptions, locks and leases. */
 
-import { readRules } from "../../raft/client/calls.ts";
+import { checkOptions, integer, readRules } from "../../raft/util/check-options.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { compareText } from "../../raft/codec/text.ts";
-import { checkOptions, integer } from "../../raft/util/check-options.ts";
 import type { QueueSettings, QueueReport, SubscriptionInfo } from "../protocol/jobs.ts";
 import type { LeaseInfo } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";

@@ -1,17 +1,17 @@
 /** Locks and semaphores of a client. */
 
-import { callRules } from "../../raft/client/calls.ts";
-import type { CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
-import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
 import {
   anyFunction,
+  callRules,
   checkOptions,
   format,
   integer,
   oneOf,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import type { LogIndex } from "../../raft/core/types.ts";
+import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
 import { nameRule } from "../protocol/locks.ts";
 import type { AcquireCommand, LockMode, RequestId } from "../protocol/locks.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";

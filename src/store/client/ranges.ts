@@ -1,10 +1,9 @@
 /** Reads and deletes ranges of keys. All keys are relative to the prefix `base`, which is a table's prefix or empty. */
 
-import { callRules } from "../../raft/client/calls.ts";
+import { callRules, checkOptions, format } from "../../raft/util/check-options.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { rejection } from "../../raft/errors.ts";
-import { checkOptions, format } from "../../raft/util/check-options.ts";
 import { allPages, pageOf, rangeQuery } from "../protocol/ranges.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "../protocol/ranges.ts";
 import type { KeyEntry } from "../protocol/results.ts";

@@ -3,7 +3,7 @@
  * has read are still current. If a value has changed, nothing is written and the function runs again.
  */
 
-import { callRules } from "../../raft/client/calls.ts";
+import { anything, callRules, checkOptions, format } from "../../raft/util/check-options.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
 import { retryDelay } from "../../raft/client/options.ts";
@@ -11,7 +11,6 @@ import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import type { Applied } from "../../raft/interfaces/results.ts";
-import { anything, checkOptions, format } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
 import type { ResultOf } from "../protocol/commands.ts";

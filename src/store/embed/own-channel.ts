@@ -4,7 +4,7 @@ import { MessageChannel } from "node:worker_threads";
 import type { MessagePort } from "node:worker_threads";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
-import type { DatabaseHost } from "../../raft/tables/level-database.ts";
+import type { LevelHost } from "../../raft/tables/level-host.ts";
 import type { OwnReads } from "../client/own-reads.ts";
 import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
 
@@ -13,7 +13,7 @@ export interface OwnChannel {
   readonly memory: SharedArrayBuffer;
   readonly port: MessagePort;
   /** The host of the member's database, or the port to it. Only set if the client reads that database. */
-  readonly host: DatabaseHost | MessagePort | undefined;
+  readonly host: LevelHost | MessagePort | undefined;
 }
 
 /** The client's side. */

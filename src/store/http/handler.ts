@@ -15,8 +15,8 @@ import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util
 import type { Rules } from "../../raft/util/check-options.ts";
 import { PATIENCE, SHED } from "../../raft/util/load-shedding.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import { handlerOf } from "../../raft/service/exchange.ts";
-import type { Exchange } from "../../raft/service/exchange.ts";
+import { handlerOf } from "../../raft/util/exchange.ts";
+import type { Exchange } from "../../raft/util/exchange.ts";
 import { hasOwnHost, matcherOf, readBody } from "../util/web.ts";
 import { isOwnCluster } from "./calls.ts";
 import type { Context } from "./calls.ts";

@@ -10,7 +10,7 @@ import type { Term } from "../../raft/core/types.ts";
 import { RaftError, rejection } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
-import { decodeSessionCommand, payloadIn } from "../../raft/protocol/sessions.ts";
+import { decodeSessionCommand, payloadIn } from "../../raft/codec/sessions.ts";
 import type { ClientCommand, ClientHost, Rewriter } from "../../raft/server/server.ts";
 import type { StoreBounds } from "../protocol/bounds.ts";
 import type { BroadcastsAnswer, Cursor } from "../protocol/broadcasts.ts";

@@ -1,7 +1,7 @@
 /** Measures tables, indexes and queues. Commands are applied meanwhile, so the numbers belong to no single log index. */
 
-import { sumOf } from "../../raft/tables/measure.ts";
-import type { Size } from "../../raft/tables/measure.ts";
+import { sumOf } from "../state/measure.ts";
+import type { Size } from "../state/measure.ts";
 import { labelOf } from "../protocol/indexes.ts";
 import type { SizeInfo } from "../protocol/queries.ts";
 import { tableName } from "../protocol/releases.ts";

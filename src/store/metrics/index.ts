@@ -11,7 +11,8 @@ import type { Labels } from "./prometheus.ts";
 import { limitsReached } from "../../raft/util/bounds.ts";
 
 export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";
-export type { CallCount, MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
+export type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
+export type { CallCount } from "../protocol/events.ts";
 
 type Listeners = {
   readonly [Name in keyof MonitoringEvents]: (event: MonitoringEvents[Name]) => void;

@@ -7,7 +7,7 @@ import type { LogIndex } from "../../raft/core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import { arrayOf, pack, ruleOf, unpack, variants } from "../../raft/codec/rules.ts";
 import type { Variant } from "../../raft/codec/rules.ts";
-import type { CallCount } from "../../raft/util/diagnostics-channels.ts";
+import type { CallCount } from "./events.ts";
 import { broadcastQueries } from "./broadcasts.ts";
 import type { BroadcastsAnswer } from "./broadcasts.ts";
 import { changeQueries } from "./changes.ts";

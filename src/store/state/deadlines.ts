@@ -5,9 +5,10 @@
  * So the earliest deadlines are also in memory, and the next ones are read in the background. The look-up of one key needs no pool.
  */
 
+import { compareText } from "../../raft/codec/text.ts";
 import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
-import { newLayer } from "../../raft/tables/memory.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
+import { SortedMap } from "../../raft/util/sorted-map.ts";
 import type { StoreBounds } from "../protocol/bounds.ts";
 import { keyOnlyCodec } from "./record-codecs.ts";
 
@@ -35,7 +36,7 @@ export class Deadlines {
   readonly #maxLength: number;
   readonly #prefix: string;
   /** All keys before `#unread`. A deleted key stays until a search meets it, because its deletion can be undone. */
-  readonly #earliest = newLayer<true>();
+  readonly #earliest = new SortedMap<string, true>(undefined, compareText);
   /** Total length of the keys in `#earliest`. */
   #length = 0;
   /** A lower bound for the keys that are only in the table. */

@@ -1,8 +1,7 @@
 /** Reads the keys, jobs and schedules in the snapshot of a store, without loading it. */
 
 import { decode } from "../../raft/codec/msgpack.ts";
-import { decodeKey, decodeSnapshot, splitPath } from "../../raft/tables/records.ts";
-import type { TableRecord } from "../../raft/tables/records.ts";
+import { recordsInSnapshot } from "../../raft/tables/records.ts";
 import { FORMAT_VERSION } from "../protocol/commands.ts";
 import type { ReleaseRecord } from "../protocol/releases.ts";
 import { RaftError } from "../../raft/errors.ts";
@@ -11,14 +10,16 @@ import { RaftError } from "../../raft/errors.ts";
 export type Snapshot = () => AsyncIterable<Uint8Array>;
 
 /** Yields the encoded records of one table, in the order of their keys. */
-export async function* recordsOf(snapshot: Snapshot, name: string): AsyncGenerator<TableRecord> {
-  const start = `${name}/`;
+export async function* recordsOf(
+  snapshot: Snapshot,
+  name: string,
+): AsyncGenerator<readonly [key: string, value: Uint8Array]> {
   const chunks = snapshot()[Symbol.asyncIterator]();
   try {
-    for await (const records of decodeSnapshot({ [Symbol.asyncIterator]: () => chunks }))
-      for (const [path, value] of records) {
-        if (path.startsWith(start)) yield [decodeKey(path.slice(start.length)), value];
-        else if (path > start) return;
+    for await (const records of recordsInSnapshot({ [Symbol.asyncIterator]: () => chunks }))
+      for (const [table, key, value] of records) {
+        if (table === name) yield [key, value];
+        else if (`${table}/` > `${name}/`) return;
       }
   } finally {
     // Closes the file if the rest of it is not read.
@@ -40,9 +41,8 @@ export interface Overview {
 export async function overviewOf(snapshot: Snapshot): Promise<Overview> {
   const counts = new Map<string, number>();
   const small = new Map<string, unknown>();
-  for await (const records of decodeSnapshot(snapshot()))
-    for (const [path, value] of records) {
-      const [table] = splitPath(path);
+  for await (const records of recordsInSnapshot(snapshot()))
+    for (const [table, , value] of records) {
       counts.set(table, (counts.get(table) ?? 0) + 1);
       if (["format", "releases", "wall-time", "token-floor"].includes(table))
         small.set(table, decode(value));

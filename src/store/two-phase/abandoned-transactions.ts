@@ -4,7 +4,7 @@
  */
 
 import { messageOf, RaftError } from "../../raft/errors.ts";
-import { twoPhaseChannel } from "../../raft/util/diagnostics-channels.ts";
+import { twoPhaseChannel } from "../protocol/events.ts";
 import type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
 import { abortSignal, checkOptions, format, integer } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";

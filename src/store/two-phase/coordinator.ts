@@ -3,12 +3,9 @@
  * in between, the recovery of any process finishes its work. See docs/guides/two-phase.md.
  */
 
-import { callRules } from "../../raft/client/calls.ts";
-import type { CallOptions } from "../../raft/client/options.ts";
-import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
-import { twoPhaseChannel } from "../../raft/util/diagnostics-channels.ts";
 import {
   anyFunction,
+  callRules,
   checkOptions,
   format,
   hasMethods,
@@ -16,6 +13,9 @@ import {
   isObject,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import type { CallOptions } from "../../raft/client/options.ts";
+import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
+import { twoPhaseChannel } from "../protocol/events.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import type { JobIds } from "../protocol/new-jobs.ts";
 import { callScope } from "../client/calls.ts";

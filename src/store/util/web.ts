@@ -6,7 +6,7 @@ import type { Socket } from "node:net";
 import { rejection } from "../../raft/errors.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
-import type { Exchange } from "../../raft/service/exchange.ts";
+import type { Exchange } from "../../raft/util/exchange.ts";
 
 /** Maximum size of a body in bytes. A value of the store has at most 1 MiB, and JSON escapes can make it six times longer. */
 export const MAX_BODY_BYTES: number = 8 * 2 ** 20;

@@ -4,7 +4,7 @@ import type { CapturedState } from "../../raft/interfaces/state-machine.ts";
 import type { Storage } from "../../raft/interfaces/storage.ts";
 import { foundFrom } from "../../raft/parts/first-snapshot.ts";
 import { withEntries } from "../../raft/node/backup-log.ts";
-import { encodeSessionCommand } from "../../raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../raft/codec/sessions.ts";
 import { oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { systemRandom } from "../../raft/util/random.ts";
 import { partsOf } from "../../store/client/client.ts";

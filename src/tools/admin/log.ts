@@ -6,7 +6,7 @@ import { has, membersOf } from "../../raft/core/membership.ts";
 import type { Configuration, Entry } from "../../raft/core/types.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../store/protocol/commands.ts";
-import { decodeSessionCommand } from "../../raft/protocol/sessions.ts";
+import { decodeSessionCommand } from "../../raft/codec/sessions.ts";
 import { LogInspection } from "../../raft/storage/log/inspection.ts";
 import type { Damage } from "../../raft/storage/log/inspection.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";

@@ -13,7 +13,7 @@ import { systemClock } from "../../raft/index.ts";
 import { connect } from "../../index.ts";
 import type { Credentials, Client } from "../../index.ts";
 import { BACKLOG, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
-import { fromNode } from "../../raft/service/exchange.ts";
+import { fromNode } from "../../raft/util/exchange.ts";
 import { hasOwnHost, limitToOneRequest, matcherOf } from "../../store/util/web.ts";
 import { VIEWS } from "./api.ts";
 import { Collector } from "./collector.ts";

@@ -2,7 +2,7 @@
 
 import type { CallOptions, Client } from "../../index.ts";
 import { MemberClient } from "../../raft/client/index.ts";
-import type { CallCount } from "../../raft/util/diagnostics-channels.ts";
+import type { CallCount } from "../../store/protocol/events.ts";
 import { partsOf } from "../../store/client/client.ts";
 import { nameRule } from "../../store/protocol/indexes.ts";
 import { QUEUES_PER_QUERY } from "../../store/protocol/queries.ts";

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { ClientSession } from "../../../src/raft/client/session.ts";
-import { DEFAULT_RESULTS_PER_SESSION } from "../../../src/raft/protocol/sessions.ts";
+import { DEFAULT_RESULTS_PER_SESSION } from "../../../src/raft/codec/sessions.ts";
 
 test("the lowest outstanding number is the lowest unfinished one, or the next one if all are finished", () => {
   fc.assert(

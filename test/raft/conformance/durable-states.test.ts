@@ -5,7 +5,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { NoteChange, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";

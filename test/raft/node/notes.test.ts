@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import type { Backup, NoteChange } from "../../../src/raft/interfaces/state-machine.ts";
 import { foundFrom } from "../../../src/raft/parts/first-snapshot.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { withSessions } from "../../../src/raft/server/sessions.ts";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { Cluster } from "../../support/cluster.ts";

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { MAX_CLIENT_FRAME_BYTES } from "../../../src/raft/protocol/responses.ts";
 import { decodeRequests, encodeRequests } from "../../../src/raft/protocol/requests.ts";
 import type { ClientRequest, RequestBody } from "../../../src/raft/protocol/requests.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import { range } from "../../store/support/histories.ts";

@@ -28,8 +28,8 @@ import { encodeMemberRequest, KINDS } from "../../../src/raft/protocol/requests.
 import type { ClientRequest, MemberRequest } from "../../../src/raft/protocol/requests.ts";
 import { decodeResponses } from "../../../src/raft/protocol/responses.ts";
 import type { ClientResponse } from "../../../src/raft/protocol/responses.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
-import type { SessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
+import type { SessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { membersFrom } from "../../../src/raft/protocol/status.ts";
 import { MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";

@@ -4,7 +4,7 @@ import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 import { Metrics } from "../../../src/store/metrics/index.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { Reads } from "../../../src/raft/node/reads.ts";
 import { ServedConnection } from "../../../src/raft/server/served-connection.ts";
 import { ClientServer } from "../../../src/raft/server/server.ts";

@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand, withLimits } from "../../../src/raft/protocol/sessions.ts";
-import type { SessionResult } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand, withLimits } from "../../../src/raft/codec/sessions.ts";
+import type { SessionResult } from "../../../src/raft/codec/sessions.ts";
 import { sessionLimitsOf, withSessions } from "../../../src/raft/server/sessions.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import type { LoggedResult, SessionOptions } from "../../../src/raft/server/sessions.ts";

@@ -8,7 +8,7 @@ import {
   encodeBatch,
 } from "../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import type { Setup } from "../support/client.ts";
 import { TestStore } from "../support/test-store.ts";

@@ -2,7 +2,7 @@ import { getEventListeners } from "node:events";
 import { describe, expect, test } from "vitest";
 import { RaftError, rejection } from "../../../src/raft/errors.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { Client, partsOf } from "../../../src/store/client/client.ts";
 import { ASKS_NOBODY, failure, outcome, setUp, setUpBehindForwarding } from "../support/client.ts";
 import { FakeCluster } from "../support/fake-cluster.ts";

@@ -2,7 +2,7 @@
 
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 
 export function nested(depth: number, inner: string = ""): string {
   return `${"[".repeat(depth)}${inner}${"]".repeat(depth)}`;

@@ -23,7 +23,7 @@ import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { encodeMemberRequest } from "../../../src/raft/protocol/requests.ts";
 import { fileStorage, RaftNode, TcpTransport } from "../../../src/raft/index.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { fullWindows, largePut, transaction } from "../process/attacks.ts";
 import { call, manyParts, manyQueries, target } from "../process/greedy-calls.ts";

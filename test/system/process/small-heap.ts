@@ -16,8 +16,8 @@ import type { StoreCommand, StoreResult } from "../../../src/store/protocol/comm
 import type { ClientRequest } from "../../../src/raft/protocol/requests.ts";
 import { decodeResponses, TARGET_FRAME_BYTES } from "../../../src/raft/protocol/responses.ts";
 import type { ClientResponse } from "../../../src/raft/protocol/responses.ts";
-import { encodeSessionCommand } from "../../../src/raft/protocol/sessions.ts";
-import type { SessionCommand } from "../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
+import type { SessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { freePorts, PROGRAM, temporaryFolder } from "../../tools/cli/support.ts";
 import { requestFrame } from "../../store/support/request-frame.ts";

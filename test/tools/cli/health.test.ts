@@ -7,9 +7,10 @@ import { connect } from "node:net";
 import type { AddressInfo } from "node:net";
 import { text } from "node:stream/consumers";
 import { expect, onTestFinished, test } from "vitest";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { HealthServer } from "../../../src/store/embed/health-server.ts";
-import { respond } from "../../../src/raft/service/http-responses.ts";
-import { fromNode } from "../../../src/raft/service/exchange.ts";
+import { respond } from "../../../src/raft/util/http-responses.ts";
+import { fromNode } from "../../../src/raft/util/exchange.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
@@ -166,7 +167,7 @@ test("the handler for a server of the user disconnects a slow reader of a large 
   onTestFinished(() => void socket.destroy());
   socket.write("GET /metrics HTTP/1.1\r\nhost: a\r\n\r\n");
   const [request, response] = (await once(server, "request")) as [IncomingMessage, ServerResponse];
-  await respond(paths, fromNode(request, response));
+  await respond(systemClock, paths, fromNode(request, response));
 
   clock.advanceSync(10_000);
 

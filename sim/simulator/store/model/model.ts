@@ -4,8 +4,8 @@
  */
 
 import type { Entry, LogIndex } from "../../../../src/raft/core/types.ts";
-import { roughSizeOf } from "../../../../src/raft/protocol/responses.ts";
-import type { NumberedCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { roughSizeOf } from "../../../../src/raft/codec/msgpack.ts";
+import type { NumberedCommand } from "../../../../src/raft/codec/sessions.ts";
 import { USUAL_LIMITS } from "../../schedule/limits.ts";
 import type { Limits } from "../../schedule/schedule.ts";
 import type { Reading } from "./decoded-commands.ts";

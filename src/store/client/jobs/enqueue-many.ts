@@ -1,10 +1,15 @@
 /** Adds many jobs with few commands. Each command is small enough that other writes need not wait long for it. */
 
-import { callRules } from "../../../raft/client/calls.ts";
+import {
+  anything,
+  callRules,
+  checkOptions,
+  must,
+  throwIfInvalid,
+} from "../../../raft/util/check-options.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../../raft/errors.ts";
-import { anything, checkOptions, must, throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { encodeCommand } from "../../protocol/commands.ts";
 import { invalidData } from "../../protocol/errors.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";

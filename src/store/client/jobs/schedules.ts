@@ -1,14 +1,14 @@
 /** The calls of a client for schedules. */
 
-import { callRules } from "../../../raft/client/calls.ts";
-import type { CallOptions } from "../../../raft/client/options.ts";
-import { rejection } from "../../../raft/errors.ts";
 import {
   anything,
+  callRules,
   checkOptions,
   format,
   throwIfInvalid,
 } from "../../../raft/util/check-options.ts";
+import type { CallOptions } from "../../../raft/client/options.ts";
+import { rejection } from "../../../raft/errors.ts";
 import type { Rules } from "../../../raft/util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
 import type { PlainValue } from "../../protocol/values.ts";

@@ -1,7 +1,7 @@
 /** Counts the calls that this member runs. Only declared names have counts, so a client cannot add any. */
 
-import { callsChannel } from "../../../raft/util/diagnostics-channels.ts";
-import type { CallCount } from "../../../raft/util/diagnostics-channels.ts";
+import { callsChannel } from "../../protocol/events.ts";
+import type { CallCount } from "../../protocol/events.ts";
 import type { Machine } from "../../protocol/define-machine.ts";
 import type { Target } from "./outcomes.ts";
 

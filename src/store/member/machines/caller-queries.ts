@@ -8,7 +8,7 @@
  */
 
 import { isRaftError } from "../../../raft/errors.ts";
-import { DeadlineTimer } from "../../../raft/interfaces/clock.ts";
+import { DeadlineTimer } from "../../../raft/util/scope.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { Wait } from "../../../raft/interfaces/waiting.ts";

@@ -3,7 +3,7 @@
  * which keys a command will write. So each call keeps its own request, number and result, and the calls stay in order.
  */
 
-import { isNextInSession } from "../../../raft/protocol/sessions.ts";
+import { isNextInSession } from "../../../raft/codec/sessions.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import type { Bounds } from "../../../raft/util/bounds.ts";
 import { isJobOperation } from "../../protocol/job-operations.ts";

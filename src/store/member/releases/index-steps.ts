@@ -5,7 +5,7 @@
  * rollout, and that of a canary ends with the canary.
  */
 
-import { encodeSessionCommand } from "../../../raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../raft/codec/sessions.ts";
 import type { ClientHost, Rewriter } from "../../../raft/server/server.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import { encodeCommand } from "../../protocol/commands.ts";

@@ -3,7 +3,7 @@
  * polls that a change affects does not depend on the number of polls.
  */
 
-import { DeadlineTimer } from "../../../raft/interfaces/clock.ts";
+import { DeadlineTimer } from "../../../raft/util/scope.ts";
 import { LinkedQueue } from "../../../raft/util/linked-queue.ts";
 import type { Queued } from "../../../raft/util/linked-queue.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";

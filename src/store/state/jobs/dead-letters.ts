@@ -1,7 +1,7 @@
 /** The dead letters of all queues, in the order in which the jobs died. They are numbered within their queue. */
 
 import type { StateTable } from "../../../raft/interfaces/tables.ts";
-import { roughSizeOf } from "../../../raft/protocol/responses.ts";
+import { roughSizeOf } from "../../../raft/codec/msgpack.ts";
 import type { StoredDeadLetter, QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";

@@ -1,7 +1,7 @@
 /** The records of queues, jobs and workers. */
 
 import type { StateTable } from "../../../raft/interfaces/tables.ts";
-import { roughSizeOf } from "../../../raft/protocol/responses.ts";
+import { roughSizeOf } from "../../../raft/codec/msgpack.ts";
 import { MAX_WAITING, PRIORITIES } from "../../protocol/job-operations.ts";
 import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
 import { DEFAULT_SETTINGS, MAX_DEAD_LETTERS, STEP_RETRIES } from "../../protocol/jobs.ts";

@@ -16,7 +16,7 @@ import { Raft } from "../../../../src/raft/core/raft.ts";
 import type { RaftState } from "../../../../src/raft/core/state.ts";
 import type { Configuration, ConfigurationEntry, Entry } from "../../../../src/raft/core/types.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import type { Change } from "../../../../src/raft/storage/log/format.ts";
 import { encodeEntries } from "../../../../src/raft/codec/log-entries.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";

@@ -9,7 +9,7 @@ import { QueueLimits } from "../../../../sim/simulator/store/checks/queue-limits
 import { problemOf } from "../../../../sim/simulator/store/checks/schedule-checks.ts";
 import { counterOf, orderOf, QUEUE } from "../../../../sim/simulator/store/features/jobs/queue.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";

@@ -16,7 +16,7 @@ import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import type { Scene } from "../../../../sim/simulator/store/clients/process.ts";
 import type { LedgerAnswer } from "../../../../sim/simulator/store/features/ledger/ledger-checks.ts";
 

@@ -3,7 +3,7 @@
 import { beforeEach, expect, test } from "vitest";
 import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { StoreChecks } from "../../../../sim/simulator/store/checks/checks.ts";

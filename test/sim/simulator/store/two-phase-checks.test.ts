@@ -12,7 +12,7 @@ import { keyOf } from "../../../../src/store/two-phase/records.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 
 const key = keyOf("id");
 const BEGIN = { type: "put", key, value: "preparing" } as const;

@@ -3,7 +3,7 @@
 import { getEventListeners } from "node:events";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";

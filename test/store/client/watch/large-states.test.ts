@@ -2,7 +2,7 @@
 // @module-tag slow
 
 import { expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { fromStored } from "../../../../src/store/protocol/values.ts";

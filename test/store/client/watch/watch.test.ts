@@ -1,7 +1,7 @@
 /** Tests of `client.watch` at a cluster whose members share one state machine. */
 
 import { describe, expect, test } from "vitest";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { RaftError } from "../../../../src/raft/errors.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";

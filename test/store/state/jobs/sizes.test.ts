@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
-import { roughSizeOf } from "../../../../src/raft/protocol/responses.ts";
+import { roughSizeOf } from "../../../../src/raft/codec/msgpack.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import { MAX_KEPT_JOBS } from "../../../../src/store/protocol/jobs.ts";
 import { FinishedJobs } from "../../../../src/store/state/jobs/finished.ts";

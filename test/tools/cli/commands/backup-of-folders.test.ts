@@ -4,7 +4,7 @@ import { readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
 import { storeIn } from "../../../../src/store/embed/member.ts";
-import { encodeSessionCommand } from "../../../../src/raft/protocol/sessions.ts";
+import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import { fileStorage } from "../../../../src/raft/storage/file-storage.ts";
 import { command, configuration, hard, write } from "../../../raft/storage/support.ts";

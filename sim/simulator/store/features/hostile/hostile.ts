@@ -25,7 +25,7 @@ import {
 import type { RequestBody } from "../../../../../src/raft/protocol/requests.ts";
 import { decodeResponses } from "../../../../../src/raft/protocol/responses.ts";
 import type { ClientResponse } from "../../../../../src/raft/protocol/responses.ts";
-import type { SessionReference } from "../../../../../src/raft/protocol/sessions.ts";
+import type { SessionReference } from "../../../../../src/raft/codec/sessions.ts";
 import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
 import { HOSTILE_CALLERS } from "../../model/decoded-commands.ts";
 import { oddCommand, oddQuery } from "./odd-requests.ts";

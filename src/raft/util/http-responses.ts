@@ -1,9 +1,8 @@
 /** Answers requests for health checks and metrics, in the server of a member or in that of the service. */
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { RaftNode } from "../node/node.ts";
-import { systemClock } from "../interfaces/clock.ts";
-import { Scope } from "../util/scope.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import { Scope } from "./scope.ts";
 import type { Exchange } from "./exchange.ts";
 
 /** Maximum time for a client to read a large response. The user's server may have no limit, and each slow reader holds memory. */
@@ -13,7 +12,11 @@ const SMALL_BYTES = 16 * 1024;
 /** Maximum time to wait until the member is ready, before `/readyz` answers "not ready". */
 const READY_WITHIN_MS = 2000;
 
-type Checked = Pick<RaftNode, "ready" | "status">;
+/** The methods of a member that `/readyz` needs. */
+interface Checked {
+  ready(): Promise<unknown>;
+  status(): { readonly waitingFor?: string | undefined };
+}
 
 export interface Answer {
   readonly code: number;
@@ -32,7 +35,7 @@ export function liveness(stoppedWith?: string): Answer {
 }
 
 /** Answers a GET request for one of the `paths`, whose functions must not reject. */
-export async function respond(paths: Paths, exchange: Exchange): Promise<void> {
+export async function respond(clock: Clock, paths: Paths, exchange: Exchange): Promise<void> {
   const { method, url } = exchange;
   const path = Object.hasOwn(paths, url) ? paths[url] : undefined;
   const {
@@ -46,7 +49,7 @@ export async function respond(paths: Paths, exchange: Exchange): Promise<void> {
       : { code: 405, text: "only GET is allowed\n" };
   const headers = { "content-type": type, ...(code === 405 && { allow: "GET" }) };
   if (text.length <= SMALL_BYTES) return exchange.send(code, headers, text);
-  const reading = new Scope(systemClock).endAfter(READ_WITHIN_MS);
+  const reading = new Scope(clock).endAfter(READ_WITHIN_MS);
   exchange.send(code, headers, text, reading);
   void reading.ended().then(() => reading.dispose());
 }

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
-import { measure } from "../../../src/raft/tables/measure.ts";
+import { measure } from "../../../src/store/state/measure.ts";
 import { bytesCodec } from "../../../src/store/state/record-codecs.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 

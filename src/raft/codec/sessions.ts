@@ -12,9 +12,9 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
-import { ByteReader, ByteWriter, readInteger } from "../codec/bytes.ts";
-import { malformed, naturalFrom } from "../codec/msgpack.ts";
-import { checked, variants } from "../codec/rules.ts";
+import { ByteReader, ByteWriter, readInteger } from "./bytes.ts";
+import { malformed, naturalFrom } from "./msgpack.ts";
+import { checked, variants } from "./rules.ts";
 import { isVerdict } from "../errors.ts";
 import { integer, oneOf } from "../util/check-options.ts";
 import { BOUNDS } from "../util/bounds.ts";

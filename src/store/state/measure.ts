@@ -6,7 +6,7 @@
  * Records that take no space in the files yet are counted one by one, like those of a table in memory.
  */
 
-import type { StateTable } from "../interfaces/tables.ts";
+import type { StateTable } from "../../raft/interfaces/tables.ts";
 
 export interface Size {
   readonly rows: number;

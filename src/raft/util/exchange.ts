@@ -4,8 +4,8 @@ import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from "node:
 import type { Socket } from "node:net";
 import { Readable } from "node:stream";
 import { rejection } from "../errors.ts";
-import { onAbort } from "../util/scope.ts";
-import type { Scope } from "../util/scope.ts";
+import { onAbort } from "./scope.ts";
+import type { Scope } from "./scope.ts";
 
 /** A request, and the means to answer it. */
 export interface Exchange {
