@@ -1,7 +1,7 @@
 /** Checks conventions of the source code. */
 
 import { readdirSync, readFileSync } from "node:fs";
-import { join, relative, sep } from "node:path";
+import { join, posix, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
@@ -136,6 +136,42 @@ test.each([
       .filter(({ target }) => !allowed.test(target))
       .map(({ target }) => `${source.path} -> ${target}`),
   );
+  expect(wrong).toEqual([]);
+});
+
+/** Returns the names that a file imports or exports from other files of the project, each after the path of its file. */
+function namesIn({ path, text }: Source): string[] {
+  const statements =
+    /^(?:import|export) (?:type )?([^;"]*?) from "(\.[^"]+)";|import\("(\.[^"]+)"\)/gm;
+  return [...text.matchAll(statements)].flatMap(([, list = "*", from, dynamic]) =>
+    (list.replaceAll(/\btype | as \w+/g, "").match(/[\w*]+/g) ?? []).map(
+      (name) => `${posix.join(path, "..", from ?? dynamic ?? "")}: ${name}`,
+    ),
+  );
+}
+
+test("the store uses of Raft only public names, codecs, helpers, and exactly the names in raft/extensions.ts", () => {
+  const all = sourcesIn("src");
+  const namesOf = (paths: readonly string[]): string[] =>
+    all.filter(({ path }) => paths.includes(path)).flatMap(namesIn);
+  const isPublic = new Set(
+    namesOf(ENTRY_POINTS.filter((path) => /^src\/(?:index|raft|store\/testing)/.test(path))),
+  );
+  const used = sourcesIn("src/store")
+    .flatMap(namesIn)
+    .filter(
+      (name) => /^src\/raft\/(?!codec\/|util\/|errors\.ts)/.test(name) && !isPublic.has(name),
+    );
+
+  expect([...new Set(used)].toSorted()).toEqual(namesOf(["src/raft/extensions.ts"]).toSorted());
+});
+
+test("Raft has no word of the store, except in node/ and interfaces/", () => {
+  const words =
+    /\b(?:jobs|workflows?|embed(?:ded)?|two-phase|key-value store|for a lock|a release)\b|quorate\/kv/gi;
+  const wrong = sourcesIn("src/raft")
+    .filter(({ path }) => !/^src\/raft\/(?:node|interfaces)\//.test(path))
+    .flatMap(({ path, text }) => (text.match(words) ?? []).map((word) => `${path}: ${word}`));
   expect(wrong).toEqual([]);
 });
 

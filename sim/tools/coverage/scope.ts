@@ -25,6 +25,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
   ],
   "threads and processes": [
     "store/embed/",
+    "raft/extensions.ts",
     "raft/service/",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
@@ -35,6 +36,8 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "store/adapters/index.ts",
     "store/adapters/keyv.ts",
     "store/adapters/socket-io.ts",
+    "raft/util/exchange.ts",
+    "raft/util/http-responses.ts",
     "store/client/traces.ts",
     "store/http/",
     "store/metrics/",

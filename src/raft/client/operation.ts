@@ -63,7 +63,7 @@ export interface WriteConditions {
   readonly isUrgent?: boolean;
   /** Whether running work depends on the command. It keeps its place in the queue, but an overload does not refuse it. */
   readonly isVital?: boolean;
-  /** Whether the caller has to wait anyway, as for a lock. Such commands have their own queue, so they do not delay other calls. */
+  /** Whether the caller has to wait anyway, as for something that another client holds. Such commands have their own queue, so they do not delay other calls. */
   readonly isWaiter?: boolean;
   /** Weight of the command in `maxInFlight`. Default 1. It must be a fraction that binary numbers represent exactly. */
   readonly weight?: number;

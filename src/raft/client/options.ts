@@ -22,7 +22,7 @@ import type { Rules } from "../util/check-options.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 
-/** Options for `RaftClient.connect`, and for `connect` of the store. */
+/** Options for `RaftClient.connect`, and for other clients. */
 export interface RaftClientOptions {
   /**
    * Addresses of members as `host:port`, without duplicates, in a list or separated by commas. One is enough, but with several
@@ -79,7 +79,7 @@ export interface RaftClientOptions {
   readonly retryMaxMs?: number | undefined;
   /**
    * Maximum number of unfinished calls. Further calls reject with `RAFT_OVERLOADED`. Default 10,000. In addition, up to 32,768 queries can
-   * wait for a change, and up to 32,768 calls can wait for a lock.
+   * wait for a change, and up to 32,768 calls can wait for what another client holds.
    */
   readonly maxPending?: number | undefined;
   /**
@@ -116,7 +116,7 @@ export interface ReadOptions extends CallOptions {
   /**
    * `"linearizable"` (default): the result reflects every command that was answered before the call.
    *
-   * `"lease"`: the same guarantee, but faster, especially with `embed`. This is only safe if the clocks of the nodes differ in speed by
+   * `"lease"`: the same guarantee, but faster, especially with a member in the same process. This is only safe if the clocks of the nodes differ in speed by
    * less than 10 %.
    *
    * `"local"`: the result reflects what the connected node has applied, which can be arbitrarily old. This also works

@@ -23,7 +23,7 @@ export function keepLeaderTime({ leaderTime, currentTerm }: RaftState, time: num
 
 /**
  * Returns the cluster time at which this server would start if it became leader now. A time from heartbeats is used only if the same leader
- * wrote the last entry. Another leader may lack that entry, and may have a higher time than the entry. With that time, a lease in the store that the
+ * wrote the last entry. Another leader may lack that entry, and may have a higher time than the entry. With that time, a lease in the state machine that the
  * entry has renewed would end early.
  */
 export function firstClusterTime({ leaderTime, log }: RaftState): number {

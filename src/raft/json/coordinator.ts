@@ -97,7 +97,7 @@ export class Coordinator implements Supervised, Announcer {
     return header.version === 0 || unlogged.length > 0 || doubt !== undefined;
   }
 
-  /** A member whose start completes a release is ready after the switch. So its first calls do not meet the old version. */
+  /** A member whose start completes a deployment is ready after the switch. So its first calls do not meet the old version. */
   get isReady(): boolean {
     const { version } = this.#machine.header;
     return version >= this.wanted || this.#notice.next?.[0] === version + 1;

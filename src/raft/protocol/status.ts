@@ -23,7 +23,7 @@ export interface RemoteStatus {
   readonly version?: string | undefined;
   /** Random id of the cluster, or `""` if the node has none yet. */
   readonly clusterUid: string;
-  /** Name of the state machine: `"quorate/kv"` for the key-value store. */
+  /** The `name` of the state machine. */
   readonly stateMachine: string;
   readonly role: Role;
   readonly currentTerm: Term;
@@ -60,7 +60,7 @@ export interface RemoteStatus {
   readonly space?: SpaceLevel | undefined;
   /** The result of the last state comparison (`verify`) that the node knows of. It does not list the keys that differ. */
   readonly verification?: Verification | undefined;
-  /** A human-readable note from the state machine. The key-value store names its format version and the versions of its machines. */
+  /** A human-readable note from the state machine. It can name its format version, for example. */
   readonly note?: string | undefined;
 }
 

@@ -446,7 +446,7 @@ export class ServedConnection<Query, Result, Answer>
   }
 
   #respond(response: ClientResponse | ClusterInfo, bytes?: number): void {
-    // Watches and workers cancel their queries in normal operation.
+    // Clients cancel waiting queries in normal operation.
     if (response.type === "failed" && response.error !== CANCELLED)
       this.#server.onError(response.error);
     this.#server.report();

@@ -30,12 +30,12 @@ export const BOUNDS = {
   hashedKeys: 256,
   /** Maximum number of changes that a range scan merges with the records on disk before it yields to the event loop. */
   mergedChanges: 256,
-  /** Maximum number of a client's queries that wait for a change. The same limit applies to its calls that wait for a lock. */
+  /** Maximum number of a client's queries that wait for a change. The same limit applies to its commands that wait. */
   waitingQueries: 32_768,
   /** Maximum bytes of a client's requests in flight, so that they fit in the send queue. Only the last request may exceed the limit. */
   bytesInFlight: 16 * 2 ** 20,
   /**
-   * Maximum number of a client's polls in flight, and likewise of its urgent calls and of those that wait for a lock. None counts toward `maxInFlight`.
+   * Maximum number of a client's polls in flight, and likewise of its urgent calls and of its commands that wait. None counts toward `maxInFlight`.
    */
   othersInFlight: 256,
   /** Bytes of large commands of clients that a member works on at a time. Only the last turn of a connection may exceed the limit. */

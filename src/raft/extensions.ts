@@ -1,0 +1,60 @@
+/**
+ * The interface for extensions: all that a state machine of this package may use of Raft beyond the public names, `errors.ts`, `codec/`
+ * and `util/`. It is not public, so any version can change it. `test/tidy.test.ts` enforces this list.
+ *
+ * Import each name from the file that is named here. An import of this module would load a whole member into each client.
+ */
+
+// A state machine that asks more of its node than `StateMachine` does.
+export type {
+  AgreedTime,
+  Announcer,
+  AnnouncingMember,
+  ExtendedCluster,
+  ExtendedMachine,
+  LedMember,
+  Stamper,
+} from "./interfaces/extension.ts";
+export { repeated } from "./interfaces/waiting.ts";
+
+// Its part in serving clients: it checks their rights, rewrites their commands, and runs their queries.
+export type { CompletionHandler } from "./interfaces/results.ts";
+export type { CommandRights } from "./server/authorization.ts";
+export type { ClientCommand, Reader, Rewriter } from "./server/server.ts";
+export { serverRules, withExtension } from "./server/with-clients.ts";
+export type { OwnServer, ServerExtension } from "./server/with-clients.ts";
+
+// A client of its own, on top of sessions and retries.
+export { Calls } from "./client/calls.ts";
+export type { Accept } from "./client/calls.ts";
+export { MemberConnection } from "./client/member-connection.ts";
+export type { Batcher, WriteConditions } from "./client/operation.ts";
+export { retryDelay } from "./client/options.ts";
+export { PROTOCOL_VERSION } from "./protocol/responses.ts";
+
+// Reads through a member in the same process, which confirms the leader for its client.
+export { termToConfirm } from "./core/read-index.ts";
+export { clusterUidOf } from "./core/state.ts";
+export type { Confirmation } from "./core/types.ts";
+
+// Tables: loading from them, and reading them in a snapshot or in a second thread.
+export type { MirrorUpdate, TableFeed, TableMemory, TableReader } from "./interfaces/tables.ts";
+export { LevelHost } from "./tables/level-host.ts";
+export { hostedTables } from "./tables/level.ts";
+export { loadWhenOpen } from "./tables/load-when-open.ts";
+export { Mirror } from "./tables/mirror.ts";
+export { recordsInSnapshot } from "./tables/records.ts";
+export type { StoreReader } from "./tables/records.ts";
+
+// The steps with which `replicate` runs a member in a service.
+export { STATE, verifyFormat } from "./service/data-folder.ts";
+export { withIdentity } from "./service/identity.ts";
+export { keepNote, logStart, SharedFolder } from "./service/notes.ts";
+export type { MemberNote } from "./service/notes.ts";
+export { limitOfClose, serviceSettingsOf } from "./service/options.ts";
+export type { ServiceSettings } from "./service/options.ts";
+export { prepareFolder } from "./service/prepare-folder.ts";
+export { Security } from "./transport/authentication.ts";
+
+// Random numbers that a test can repeat.
+export { draw, seedFrom } from "./core/state.ts";
