@@ -6,6 +6,13 @@ import { defineMachine, table } from "../../../src/index.ts";
 
 const book = z.object({ shelf: z.string(), copies: z.number() });
 
+/** Number of large rows that `greedy` has got in this thread. */
+export const greed = { rows: 0 };
+
+function block(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
 /** Each query names the `place` whose code has run it. */
 export function libraryIn(place: string) {
   return defineMachine("library", {
@@ -44,9 +51,44 @@ export function libraryIn(place: string) {
       },
       /** Only blocks the caller, as if other code had done so. */
       stalled({ books }) {
-        if (place === "caller") Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 250);
+        if (place === "caller") block(250);
         return { place, isThere: books.has("0") };
       },
+      /** Like `stalled`, after an `await`. It takes any error for a missing row. */
+      async forgiving({ books }) {
+        await books.range();
+        try {
+          for (let n = 0; n < 3000; n += 1)
+            if (books.has("0") && n === 1500 && place === "caller") block(250);
+          return { place, isThere: true };
+        } catch {
+          return { place, isThere: false };
+        }
+      },
+      /** In the caller, two branches fail, and the second one is never awaited. */
+      async branches({ books }, kind: string) {
+        if (place !== "caller") return place;
+        if (kind === "late") block(250);
+        const branch = async (): Promise<unknown> => {
+          if (kind === "limit") return await books.range({ limit: 0 });
+          if (kind === "cursor") return await books.byShelf.range({ after: "?" });
+          if (kind === "scan") return await books.byShelf.scan({ after: "?" }).next();
+          return books.get(kind === "key" ? "" : "0");
+        };
+        const [first, second] = [branch(), branch()];
+        await first;
+        await second;
+        return place;
+      },
+      /** Meets a row that does not fit, and then reads 50 MB in the caller. */
+      greedy({ books }) {
+        books.get("bad");
+        for (let n = 0; n < 100 && place === "caller"; n += 1)
+          if (books.get("large") !== undefined) greed.rows += 1;
+        return place;
+      },
+      /** Has a bug that only the row that does not fit shows. */
+      buggy: ({ books }) => books.get("bad")?.copies.toFixed(),
       async long({ books }, ms: number) {
         await setTimeout(ms);
         return books.has("0");
@@ -58,6 +100,8 @@ export function libraryIn(place: string) {
         if (kind === "error") throw Object.assign(new Error("no"), { code: "NO", at: new Date(0) });
         if (kind === "bad key") return books.get("\ud800");
         if (kind === "too long") return ["x".repeat(2 ** 20)];
+        if (kind === "getter")
+          return Object.defineProperty({}, "a", { enumerable: true, get: () => books.get("") });
         if (kind === "not plain") return { a: [new Map()] };
         return { z: -0, y: undefined, at: new Date(0), bytes: Buffer.of(1), book: books.get("0") };
       },

@@ -3,13 +3,15 @@
 
 import { once } from "node:events";
 import { join } from "node:path";
+import { setImmediate } from "node:timers/promises";
 import { inspect } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/index.ts";
 import type { Client, EmbedOptions } from "../../../src/index.ts";
+import { codeOf } from "../../../src/raft/errors.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
-import { library, libraryIn } from "./books.ts";
+import { greed, library, libraryIn } from "./books.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
 
 const mine = libraryIn("caller");
@@ -45,6 +47,21 @@ function keepAsking(db: Client): () => Promise<readonly unknown[]> {
   };
 }
 
+/** Collects the errors that would end a process without the listeners of the test runner. */
+function fatalErrors(): readonly unknown[] {
+  const [fatal, events]: [unknown[], NodeJS.EventEmitter] = [[], process];
+  for (const event of ["unhandledRejection", "uncaughtException"]) {
+    const listeners = events.listeners(event);
+    events.removeAllListeners(event);
+    onTestFinished(() => {
+      events.removeAllListeners(event);
+      for (const listener of listeners) events.on(event, listener as () => void);
+    });
+  }
+  process.on("uncaughtException", (error) => fatal.push(error.message));
+  return fatal;
+}
+
 test("store rule 400: each instance runs its own queries, which see one state with all acknowledged writes", async () => {
   const { optionsOf } = await threeMembers();
   const all = await Promise.all([1, 2, 3].map((n) => open({ ...optionsOf(n), ...OFTEN })));
@@ -74,7 +91,7 @@ test("store rule 400: a query has the same answers and errors as on a member", a
       .odd(kind)
       .then(inspect, (error: Error) => inspect([error.message, Object.entries(error)]));
 
-  for (const kind of ["plain", "error", "bad key", "too long", "not plain"])
+  for (const kind of ["plain", "error", "bad key", "too long", "getter", "not plain"])
     expect(await shown(db, kind)).toBe(await shown(remote, kind));
 });
 
@@ -126,6 +143,41 @@ test("store rule 400: a member runs a query that has exceeded its time in the ca
   await inCaller(db.use(mine).total);
 
   expect(await db.use(mine).stalled()).toEqual({ place: "member", isThere: false });
+});
+
+test("store rule 400: a query cannot catch the error of a time limit in the caller, and give another answer", async () => {
+  const db = await open({ commandTimeoutMs: 200 });
+  await db.use(mine).add(1);
+  await inCaller(db.use(mine).total);
+
+  expect(await db.use(mine).forgiving()).toEqual({ place: "member", isThere: true });
+});
+
+test("store rule 400: an error of a table does not end the service if the query has not awaited it", async () => {
+  const db = await open({ commandTimeoutMs: 200 });
+  await inCaller(db.use(mine).total);
+  const fatal = fatalErrors();
+
+  for (const kind of ["key", "limit", "cursor", "scan"])
+    await expect.poll(() => db.use(mine).branches(kind).catch(codeOf)).toBe("RAFT_INVALID_COMMAND");
+  expect(await db.use(mine).branches("late")).toBe("member");
+  await setImmediate();
+
+  expect(fatal).toEqual([]);
+});
+
+test("store rule 400: a query whose result the caller drops reads a limited amount, and logs no bug there", async () => {
+  const logger = new Lines();
+  const db = await open({ logger, commandTimeoutMs: PATIENCE_MS });
+  await db.put("library/books/bad", { shelf: "a" });
+  await db.put("library/books/large", { shelf: "a", copies: 1, text: "x".repeat(500_000) });
+  await inCaller(db.use(mine).total);
+
+  await expect.poll(async () => (await db.use(mine).greedy(), greed.rows)).toBeGreaterThan(0);
+  await expect(db.use(mine).buggy()).rejects.toMatchObject({ name: "TypeError" });
+
+  expect.soft(greed.rows).toBe(Math.floor(2 ** 24 / 500_000));
+  expect(logger.text.match(/library.buggy has thrown/g)).toHaveLength(1);
 });
 
 test("store rule 401: the member heals damage that a query has found", async () => {

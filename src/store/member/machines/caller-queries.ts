@@ -30,7 +30,7 @@ import { ENTRIES_TABLE, ROWS_TABLE, withEntries } from "../../state/indexes.ts";
 import { versionedValueCodec } from "../../state/record-codecs.ts";
 import type { MirrorAnswer, Setup } from "../mirror-source.ts";
 import { Views } from "../views.ts";
-import { MAX_QUERY_MS, QueryRunner } from "./query-runner.ts";
+import { QueryRunner } from "./query-runner.ts";
 import type { Asked } from "./query-runner.ts";
 import { TimeLimit } from "./time-limit.ts";
 
@@ -156,7 +156,6 @@ export class CallerQueries implements OwnQueries {
       ...this.#parts,
       timeLimit: new TimeLimit(clock, commandTimeoutMs, (run) => run()),
     });
-    const startedAt = clock.now();
     const found = new Set<string>();
     const isOverdue = (key: string): boolean => overdue.has(key) || overdue.has(prefixIn(key));
     const view = this.#views.open(
@@ -169,11 +168,7 @@ export class CallerQueries implements OwnQueries {
     const asked = { machine, target, reader, view, indexes, count, patience: PATIENT };
     const outcome = await this.#runner.ask(asked);
     if (outcome instanceof Wait || outcome.type === "not-yet" || found.size > 0) return undefined;
-    if (
-      outcome.type === "thrown" &&
-      clock.now() - startedAt >= Math.min(commandTimeoutMs, MAX_QUERY_MS)
-    )
-      return { ...outcome, isLate: true };
+    if (outcome.isLate === true) return outcome;
     if (counted !== undefined && this.#counted.push(counted) === 1)
       clock.defer(() => this.#next ?? this.#reportCounts());
     return outcome;

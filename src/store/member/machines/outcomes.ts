@@ -46,7 +46,7 @@ export function returned(label: string, result: unknown): CallOutcome {
 
 /** Like `returned`, for a caller in the same thread. It gets a copy, which takes less time than a text. */
 export function copied(label: string, result: unknown): OwnOutcome {
-  const data = isObject(result) ? plainCopyOf(result, MAX_VALUE_LENGTH) : undefined;
+  const data = isObject(result) ? attempt(() => plainCopyOf(result, MAX_VALUE_LENGTH)) : undefined;
   return data === undefined ? returned(label, result) : { type: "returned", data };
 }
 
