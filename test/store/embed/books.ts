@@ -39,7 +39,7 @@ export function libraryIn(place: string) {
         }
         return sums;
       },
-      /** Awaits the second scan only after the first. */
+      /** In the caller, awaits the second scan only after the first. On a member without a thread, a client that leaves would then end the process. */
       async twice({ books }) {
         const count = async (): Promise<number> => {
           let all = 0;
@@ -47,6 +47,7 @@ export function libraryIn(place: string) {
           return all;
         };
         const [first, second] = [count(), count()];
+        if (place !== "caller") await Promise.all([first, second]);
         return { place, all: ((await first) + (await second)) / 2 };
       },
       /** Only blocks the caller, as if other code had done so. */
@@ -83,8 +84,8 @@ export function libraryIn(place: string) {
       /** Meets a row that does not fit, and then reads 50 MB in the caller. */
       greedy({ books }) {
         books.get("bad");
-        for (let n = 0; n < 100 && place === "caller"; n += 1)
-          if (books.get("large") !== undefined) greed.rows += 1;
+        if (place !== "caller") return place;
+        for (let n = 0; n < 100; n += 1) if (books.get("large") !== undefined) greed.rows += 1;
         return place;
       },
       /** Has a bug that only the row that does not fit shows. */
