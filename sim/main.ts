@@ -11,24 +11,14 @@
 
 // oxlint-disable no-restricted-globals -- The user waits in real time.
 
-import { join } from "node:path";
 import { Worker } from "node:worker_threads";
 import { isRaftError, messageOf } from "../src/raft/errors.ts";
 import { BatchReport } from "./simulator/batch/batch-report.ts";
 import { optionsFrom, taskOf, USAGE } from "./simulator/batch/command-line.ts";
 import type { Options } from "./simulator/batch/command-line.ts";
-import { GuidedSearch } from "./simulator/guided/search.ts";
-import type { Schedule } from "./simulator/schedule/schedule.ts";
-import {
-  commandOf,
-  commandOfFile,
-  optionsOf,
-  runSeed,
-  scheduleOf,
-} from "./simulator/batch/seed-run.ts";
+import { commandOf, runSeed, scheduleOf } from "./simulator/batch/seed-run.ts";
 import type { SeedResult } from "./simulator/batch/seed-run.ts";
 import { invocation } from "./simulator/util/invocation.ts";
-import { writeOutput } from "./simulator/util/writable.ts";
 
 /**
  * A run creates many short-lived objects. With a larger young generation, the garbage collector copies fewer of them.
@@ -75,7 +65,7 @@ async function main(args: readonly string[]): Promise<number> {
     if (options.json) process.stdout.write(`${JSON.stringify(result)}\n`);
   };
   let isInterrupted = false;
-  const isSingle = options.runs === 1 && !options.guided && options.time === undefined;
+  const isSingle = options.runs === 1 && options.time === undefined;
   if (isSingle) onResult(await runSeed(taskOf(options, options.seed)));
   else {
     const stopProgress = options.json ? undefined : showProgress(report);
@@ -121,10 +111,10 @@ async function explainEach(options: Options, bad: readonly SeedResult[]): Promis
   const properties = new Set<string>();
   // Only loaded if there is a violation.
   const { explain } = await import("./simulator/report/explain.ts");
-  for (const { seed, violation, file = options.schedule } of bad) {
+  for (const { seed, violation } of bad) {
     if (violation === undefined || properties.has(violation.property)) continue;
     properties.add(violation.property);
-    const story = await explain(scheduleOf({ ...taskOf(options, seed), file }), violation, {
+    const story = await explain(scheduleOf(taskOf(options, seed)), violation, {
       seconds: options.shrink,
       folder: options.out,
       onProgress: (text) => {
@@ -160,9 +150,6 @@ async function runOnWorkers(
   onResult: (result: SeedResult) => void,
 ): Promise<boolean> {
   const { runs, time, workers } = options;
-  const search = options.guided
-    ? new GuidedSearch(options.seed, optionsOf(taskOf(options, options.seed)))
-    : undefined;
   let begun = 0;
   let isInterrupted = false;
   const threads: Worker[] = [];
@@ -186,23 +173,17 @@ async function runOnWorkers(
       worker.on("exit", () =>
         begun === runs ? resolve() : reject(new Error("a run never ended")),
       );
-      let schedule: Schedule | undefined;
       const next = (): void => {
         if (begun < runs) {
           const seed = options.seed + begun++;
           unfinished.add(seed);
-          schedule = search?.next(seed);
-          return worker.postMessage({ ...taskOf(options, seed), schedule });
+          return worker.postMessage(taskOf(options, seed));
         }
         void worker.terminate();
       };
-      worker.on("message", ({ reached, ...result }: SeedResult) => {
+      worker.on("message", (result: SeedResult) => {
         unfinished.delete(result.seed);
-        if (schedule !== undefined && reached !== undefined) search?.add(schedule, reached);
-        const isEnd = schedule !== undefined && result.violation !== undefined;
-        // Variations of this schedule would only find the same violation.
-        if (isEnd) begun = runs;
-        onResult(isEnd ? withFile(result, schedule, options) : result);
+        onResult(result);
         next();
       });
       worker.on("error", (error) => reject(isRaftError(error) ? error : new Error(String(error))));
@@ -211,21 +192,9 @@ async function runOnWorkers(
   await Promise.all(Array.from({ length: Math.min(workers, runs) }, work));
   clearTimeout(timer);
   // One of them may be in an endless loop.
-  if (unfinished.size > 0 && !options.json && !options.guided)
+  if (unfinished.size > 0 && !options.json)
     process.stdout.write(`\nUnfinished seeds, which do not count: ${[...unfinished].join(", ")}\n`);
   // After that, SIGINT ends the program at once.
   setTimeout(() => process.off("SIGINT", onInterrupt), REPEATED_SIGNAL_MS).unref();
   return isInterrupted;
-}
-
-/** Writes the schedule of a guided run to a file, because its seed alone does not repeat it. */
-function withFile(
-  result: SeedResult,
-  schedule: Schedule | undefined,
-  { out }: Options,
-): SeedResult {
-  const file = join(out, `guided-run-${result.seed}.json`);
-  const problem = writeOutput(file, `${JSON.stringify(schedule, undefined, 2)}\n`);
-  if (problem !== undefined) process.stderr.write(`${problem}\n`);
-  return { ...result, file, command: commandOfFile(file) };
 }

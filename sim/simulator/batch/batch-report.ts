@@ -93,8 +93,6 @@ interface BatchOptions {
   readonly profiles: readonly Profile[];
   /** Number of nodes in all runs. `undefined` if each seed chooses it. */
   readonly nodes?: number | undefined;
-  /** Whether the runs belong to a guided search. They are too short to reach all states. */
-  readonly guided?: boolean;
   readonly seconds?: number;
   readonly rate?: number | undefined;
 }
@@ -150,16 +148,15 @@ export class BatchReport {
   #simulatedMs = 0;
 
   constructor(options: BatchOptions) {
-    const { runs, time, workers, profiles, nodes = Infinity, guided = false } = options;
-    const isUsual =
-      !guided && (options.seconds ?? 20) >= 20 && (options.nodes ?? options.rate) === undefined;
+    const { runs, time, workers, profiles, nodes = Infinity } = options;
+    const isUsual = (options.seconds ?? 20) >= 20 && (options.nodes ?? options.rate) === undefined;
     this.#usualShare =
       profiles.filter((each) => isUsual && each === "default").length / profiles.length;
     this.#runs = runs;
     this.#workers = workers;
     this.#time = time;
     const optionalIn = (profile: Profile): readonly State[] => [
-      ...(guided || profile === "stopwatch" ? STATES : []),
+      ...(profile === "stopwatch" ? STATES : []),
       ...(OPTIONAL_STATES[profile] ?? []),
       ...STATES.filter((state) => PROFILES_OF_STATE[state]?.includes(profile) === false),
       ...(nodes < 3 ? OPTIONAL_IN_SMALL_CLUSTERS : []),

@@ -18,12 +18,11 @@ Runs clusters in simulated time with random faults, and checks each step. See do
   --seed N        first seed; without --runs and --time, only this one is run (1)
   --bug NAME      puts a known bug into a copy of the code, and shows how it is caught; "list" shows the names
   --shard I/N     splits the seeds into N ranges, for N machines, and runs only range I, from 1 to N
-  --nodes N       number of nodes, 1 to 7 (chosen by each seed, with --guided 4)
+  --nodes N       number of nodes, 1 to 7 (chosen by each seed)
   --profile NAME  kinds of faults: ${PROFILES.join(", ")}
-                  (a mix, but default with --runs, --guided or a single seed)
-  --seconds N     simulated seconds with faults, per run (20, with --guided 2)
-  --rate N        client operations per simulated second (chosen by each seed, with --guided 2)
-  --guided        keeps schedules that reach new states, varies them, and stops at the first violation
+                  (a mix, but default with --runs or a single seed)
+  --seconds N     simulated seconds with faults, per run (20)
+  --rate N        client operations per simulated second (chosen by each seed)
   --workers N     number of threads (${DEFAULT_WORKERS})
   --json          prints a JSON object for each seed and a summary
   --schedule FILE runs the schedule in this file instead of seeds
@@ -31,9 +30,6 @@ Runs clusters in simulated time with random faults, and checks each step. See do
   --history FILE  writes the client operations of a single run as JSON lines
   --shrink N      seconds to search for a shorter run with the same violation, 0: none (60)
   --out DIR       folder for the shorter run and its report (sim-failures)
-
-To search for bugs that need a long sequence of events, in 10000 short runs of a cluster with four nodes:
-  ${invocation("sim", "--guided --profile members --runs 10000")}
 `;
 
 export interface Options {
@@ -47,7 +43,6 @@ export interface Options {
   readonly profiles: readonly Profile[];
   readonly seconds: number;
   readonly rate: number | undefined;
-  readonly guided: boolean;
   readonly workers: number;
   readonly json: boolean;
   readonly schedule: string | undefined;
@@ -84,7 +79,6 @@ const SEED_OPTIONS = [
   "profile",
   "seconds",
   "rate",
-  "guided",
 ] as const;
 
 /** Parses and validates the options. Throws if one is invalid. */
@@ -102,7 +96,6 @@ export function optionsFrom(args: readonly string[]): Options {
       profile: { type: "string" },
       seconds: { type: "string" },
       rate: { type: "string" },
-      guided: { type: "boolean" },
       workers: { type: "string", default: String(DEFAULT_WORKERS) },
       json: { type: "boolean", default: false },
       schedule: { type: "string" },
@@ -112,7 +105,7 @@ export function optionsFrom(args: readonly string[]): Options {
       out: { type: "string", default: "sim-failures" },
     },
   });
-  const { schedule, report, history, out, bug, guided = false } = values;
+  const { schedule, report, history, out, bug } = values;
   if (bug !== undefined && tokens.length > 1) throw new RangeError("--bug takes no other options");
   if (schedule !== undefined) {
     const unused = SEED_OPTIONS.filter((name) => values[name] !== undefined).map(
@@ -124,11 +117,11 @@ export function optionsFrom(args: readonly string[]): Options {
       );
     }
   }
-  const isOne = (values.seed ?? schedule) !== undefined && !guided && values.time === undefined;
+  const isOne = (values.seed ?? schedule) !== undefined && values.time === undefined;
   const isOpen = !isOne && values.runs === undefined;
   const runs = isOpen ? MAX_RUNS : parseInteger("runs", values.runs ?? "1", 1, MAX_RUNS);
   const time = values.time ?? (isOpen ? "60" : undefined);
-  const isMixed = isOpen && !guided && values.profile === undefined;
+  const isMixed = isOpen && values.profile === undefined;
   if (runs > 1 && (report ?? history) !== undefined) {
     throw new RangeError("--report and --history need a single run: use --seed without --runs");
   }
@@ -140,9 +133,8 @@ export function optionsFrom(args: readonly string[]): Options {
     time: time === undefined ? undefined : parseInteger("time", time, 1, 1_000_000),
     bug,
     profiles: isMixed ? MIX : [profileOf(values.profile ?? "default")],
-    seconds: parseInteger("seconds", values.seconds ?? (guided ? "2" : "20"), 1, 3600),
+    seconds: parseInteger("seconds", values.seconds ?? "20", 1, 3600),
     rate: values.rate === undefined ? undefined : parseInteger("rate", values.rate, 1, 1000),
-    guided,
     workers: parseInteger("workers", values.workers, 1, MAX_WORKERS),
     json: values.json,
     schedule,
@@ -168,13 +160,13 @@ function shardOf(seed: number, runs: number, text = "1/1"): Pick<Options, "seed"
 }
 
 /** Checks before the runs that the output files can be written. */
-function checkFiles({ report, history, out, shrink, json, guided }: Options): void {
+function checkFiles({ report, history, out, shrink, json }: Options): void {
   if (report !== undefined && report === history) {
     throw new RangeError(`--report and --history must be different files, not both ${report}`);
   }
   mustBeWritable("report", report);
   mustBeWritable("history", history);
-  if (guided || (shrink > 0 && !json)) mustBeFolder("out", out);
+  if (shrink > 0 && !json) mustBeFolder("out", out);
 }
 
 export function taskOf(options: Options, seed: number): SeedTask {

@@ -1,13 +1,7 @@
-/**
- * Runs a single seed, or a schedule of a guided search. Task and result are plain data, so that they can be sent between threads
- * and printed as JSON.
- */
+/** Runs a single seed. Task and result are plain data, so that they can be sent between threads and printed as JSON. */
 
 import { runProfile } from "../profiles/run.ts";
-import { recordStates } from "../guided/abstract-state.ts";
-import type { Reached } from "../guided/abstract-state.ts";
 import { generate } from "../profiles/generate.ts";
-import type { GenerateOptions } from "../schedule/generate.ts";
 import type { Counts } from "../engine/recorder.ts";
 import type { Profile, Schedule } from "../schedule/schedule.ts";
 import { scheduleIn } from "../schedule/schedule-file.ts";
@@ -26,8 +20,6 @@ export interface SeedTask {
   readonly rate: number | undefined;
   /** Path of a file with a schedule, which replaces the one of the seed. */
   readonly file: string | undefined;
-  /** The schedule of a guided search, which replaces both. */
-  readonly schedule?: Schedule;
 }
 
 export interface SeedResult {
@@ -41,12 +33,8 @@ export interface SeedResult {
   readonly simulatedMs: number;
   readonly realMs: number;
   readonly counts: Counts;
-  /** The command that repeats this run. `""` for a run of a guided search without a violation. */
+  /** The command that repeats this run. */
   readonly command: string;
-  /** The abstract states that a run of a guided search has reached. */
-  readonly reached?: Reached;
-  /** The file with the schedule of a guided run that has found a violation. */
-  readonly file?: string;
 }
 
 export async function runSeed(task: SeedTask): Promise<SeedResult> {
@@ -56,14 +44,11 @@ export async function runSeed(task: SeedTask): Promise<SeedResult> {
   Error.stackTraceLimit = 0;
   try {
     const schedule = scheduleOf(task);
-    const reached = new Map<number, number>();
-    const hooks = task.schedule === undefined ? {} : { onStep: recordStates(reached) };
-    const { hash, violation, events, simulatedMs, counts } = await runProfile(schedule, hooks);
+    const { hash, violation, events, simulatedMs, counts } = await runProfile(schedule);
     const verdict = violation === undefined ? "ok" : "violation";
     const realMs = Math.round(performance.now() - begin);
-    const command = task.schedule === undefined ? commandOf(task) : "";
     return {
-      seed: task.schedule === undefined ? schedule.seed : task.seed,
+      seed: schedule.seed,
       hash,
       verdict,
       violation,
@@ -72,8 +57,7 @@ export async function runSeed(task: SeedTask): Promise<SeedResult> {
       simulatedMs,
       realMs,
       counts,
-      command,
-      ...(task.schedule === undefined ? {} : { reached }),
+      command: commandOf(task),
     };
   } finally {
     Error.stackTraceLimit = stackTraceLimit;
@@ -81,27 +65,18 @@ export async function runSeed(task: SeedTask): Promise<SeedResult> {
 }
 
 /** Returns the schedule of a task. Throws if `file` does not contain a valid one. */
-export function scheduleOf(task: SeedTask): Schedule {
-  if (task.schedule !== undefined) return task.schedule;
-  return task.file === undefined
-    ? generate(task.seed, optionsOf(task))
-    : scheduleIn(task.file, PROGRAM_TYPES);
-}
-
-export function optionsOf({ nodes, profile, seconds, rate }: SeedTask): GenerateOptions {
-  return { profile, nodes, durationMs: seconds * 1000, operationsPerSecond: rate };
+export function scheduleOf({ seed, nodes, profile, seconds, rate, file }: SeedTask): Schedule {
+  return file === undefined
+    ? generate(seed, { profile, nodes, durationMs: seconds * 1000, operationsPerSecond: rate })
+    : scheduleIn(file, PROGRAM_TYPES);
 }
 
 export function commandOf({ seed, nodes, profile, seconds, rate, file }: SeedTask): string {
-  if (file !== undefined) return commandOfFile(file);
+  if (file !== undefined) return invocation("sim", `--schedule ${shellWord(file)}`);
   const size = nodes === undefined ? "" : ` --nodes ${nodes}`;
   const load = rate === undefined ? "" : ` --rate ${rate}`;
   return invocation(
     "sim",
     `--seed ${seed} --profile ${profile} --seconds ${seconds}${size}${load}`,
   );
-}
-
-export function commandOfFile(file: string): string {
-  return invocation("sim", `--schedule ${shellWord(file)}`);
 }

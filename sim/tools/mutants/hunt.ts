@@ -48,18 +48,13 @@ const STUCK_AFTER_MS = 120_000;
 /** Maximum number of restarts after the simulator hangs or crashes. */
 const MAX_RESTARTS = 5;
 
-/** Number of guided runs that take about as long as one seed. */
-const RUNS_PER_SEED = 25;
-
 /** Runs the simulator with a mutant until it finds a violation or the budget is used up. */
 export async function hunt(
   folder: string,
-  { profile = "default", search }: Pick<Mutant, "profile" | "search">,
-  { seeds: limit, seconds, workers }: Budget,
+  { profile = "default" }: Pick<Mutant, "profile">,
+  { seeds, seconds, workers }: Budget,
   firstSeed: number = 1,
 ): Promise<Hunt> {
-  const isGuided = search === "guided";
-  const seeds = isGuided ? limit * RUNS_PER_SEED : limit;
   const begin = performance.now();
   const elapsed = (): number => (performance.now() - begin) / 1000;
   let run = 0;
@@ -68,7 +63,6 @@ export async function hunt(
     const left = Math.max(0, seconds - elapsed());
     const part = await runSeeds(folder, {
       profile,
-      isGuided,
       first: firstSeed + run,
       count: seeds - run,
       workers,
@@ -97,18 +91,16 @@ async function runSeeds(
   folder: string,
   plan: {
     readonly profile: string;
-    readonly isGuided: boolean;
     readonly first: number;
     readonly count: number;
     readonly workers: number;
     readonly left: number;
   },
 ): Promise<Part> {
-  const { profile, isGuided, first, count, workers, left } = plan;
+  const { profile, first, count, workers, left } = plan;
   const args = ["--profile", profile, "--seed", first, "--runs", count, "--workers", workers].map(
     String,
   );
-  if (isGuided) args.push("--guided", "--out", outputOf(folder));
   const child = spawn(
     process.execPath,
     [join(folder, "dist", "sim", "main.js"), "--json", ...args],
@@ -142,11 +134,6 @@ async function runSeeds(
   clearTimeout(stuck);
   await exited(child);
   return { run, spoilt, found, isLate };
-}
-
-/** Returns the folder for the files of a mutant's simulator. */
-export function outputOf(folder: string): string {
-  return join(folder, "stories");
 }
 
 /** Returns who noticed a violation, or `undefined` if the program only failed with an error such as a TypeError. */

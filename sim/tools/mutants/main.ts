@@ -28,7 +28,7 @@ const USAGE = `usage: npm run mutants -- [options]
   --profile NAME  profile of the simulator (the one in test/mutants/FOUND.md, the one that the mutant names, or default)
   --record        try the seeds in FOUND.md first, and write the results to this file
   --check         run only the seeds in FOUND.md, each of which must violate the property in its row
-  --seeds N       maximum number of seeds per mutant (2000); the guided search makes 25 short runs instead of each
+  --seeds N       maximum number of seeds per mutant (2000)
   --seconds N     maximum real time per mutant (1800)
   --workers N     number of threads (${DEFAULT_WORKERS})
   --no-assertions without the assertions of the core and the storage, so that only the simulator's checks find bugs
@@ -65,8 +65,6 @@ async function main(args: readonly string[]): Promise<number> {
     options = optionsFrom(args);
     const all = readMutants(join(project, "test", "mutants"));
     mutants = chosen(options.explore ? all.filter(isExplorable) : all, options.only);
-    // A guided search differs from run to run.
-    if (options.record) mutants = mutants.filter(({ search }) => search === undefined);
     if (options.check) mutants = mutants.filter(({ id }) => listed(id)?.seed !== undefined);
     if (mutants.length === 0) throw new RangeError("no mutant can be run with these options");
   } catch (error) {

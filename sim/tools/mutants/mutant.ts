@@ -28,8 +28,6 @@ export interface Mutant {
   readonly changes: readonly Change[];
   /** The profile of the simulator that can find the bug. Without it, the default profile can. */
   readonly profile?: string;
-  /** Finds the bug with the guided search, because it needs a long sequence of events. */
-  readonly search?: "guided";
   /** A missing feature without which the bug cannot be made or found. */
   readonly waits?: string;
   /** The reason why the bug has no observable effect. */
@@ -78,7 +76,7 @@ export function textOf(lines: Lines): string {
 
 function mutantFrom(value: unknown): Mutant | undefined {
   if (!isRecord(value)) return undefined;
-  const { id, what, breaks, changes = [], profile, search, waits, equivalent } = value;
+  const { id, what, breaks, changes = [], profile, waits, equivalent } = value;
   if (typeof id !== "string" || typeof what !== "string" || !isTexts(breaks)) return undefined;
   if (!Array.isArray(changes) || !changes.every(isChange)) return undefined;
   const reason = typeof waits === "string" ? { waits } : {};
@@ -86,9 +84,7 @@ function mutantFrom(value: unknown): Mutant | undefined {
   const hasReason = Object.keys({ ...reason, ...sameness }).length > 0;
   if (changes.length === 0 && !hasReason) return undefined;
   const place = typeof profile === "string" ? { profile } : {};
-  if (search !== undefined && search !== "guided") return undefined;
-  const way: Pick<Mutant, "search"> = search === "guided" ? { search } : {};
-  return { id, what, breaks, changes, ...place, ...way, ...reason, ...sameness };
+  return { id, what, breaks, changes, ...place, ...reason, ...sameness };
 }
 
 function isChange(value: unknown): value is Change {

@@ -7,7 +7,6 @@ import { join } from "node:path";
 import { plural } from "../../simulator/util/plural.ts";
 import { decisionsOf } from "../../simulator/schedule/schedule-edits.ts";
 import type { Schedule } from "../../simulator/schedule/schedule.ts";
-import { outputOf } from "./hunt.ts";
 import type { Find } from "./hunt.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -29,16 +28,14 @@ const GRACE_SECONDS = 60;
 /** Shrinks the run of a seed with the mutant's own simulator. Returns `undefined` if that fails. */
 export async function shrinkFind(
   folder: string,
-  { profile = "default", search }: Pick<Mutant, "profile" | "search">,
+  { profile = "default" }: Pick<Mutant, "profile">,
   { seed }: Find,
   seconds: number,
 ): Promise<Shrinking | undefined> {
   const begin = performance.now();
-  const out = outputOf(folder);
-  const guided = join(out, `guided-run-${seed}.json`);
+  const out = join(folder, "stories");
   const main = join(folder, "dist", "sim", "main.js");
-  const args =
-    search === "guided" ? ["--schedule", guided] : ["--profile", profile, "--seed", String(seed)];
+  const args = ["--profile", profile, "--seed", String(seed)];
   args.push("--shrink", String(seconds), "--out", out);
   const child = spawn(process.execPath, [main, ...args], { stdio: "ignore" });
   const late = setTimeout(() => child.kill("SIGKILL"), (seconds + GRACE_SECONDS) * 1000);
@@ -46,9 +43,7 @@ export async function shrinkFind(
   clearTimeout(late);
   // Exit code 1: the simulator has found a violation and written its story.
   if (code !== 1) return undefined;
-  const name = readdirSync(out).find(
-    (each) => each.endsWith(".json") && !each.startsWith("guided-"),
-  );
+  const name = readdirSync(out).find((each) => each.endsWith(".json"));
   if (name === undefined) return undefined;
   const schedule = JSON.parse(readFileSync(join(out, name), "utf8")) as Schedule;
   return {

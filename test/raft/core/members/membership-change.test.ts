@@ -307,6 +307,23 @@ describe("one configuration at a time", () => {
     expect(a.role).not.toBe("leader");
   });
 
+  test("rule 38: two leaders that each remove another voter do not get separate majorities (Ongaro, raft-dev 2015)", () => {
+    const network = cluster("abcd").isolate("a");
+    const [a, b] = [network.server("a"), network.server("b")];
+    const { commitIndex } = a.state;
+    change(a, { remove: "d" });
+    // c votes for b, but gets none of its entries. b and d would be a majority without c.
+    network.drops = ({ type, to }) => type === "AppendEntries" && to === "c";
+    network.elect("b");
+    change(b, { remove: "c" });
+    network.settle().heal().isolate("b", "d");
+
+    // a and c would be a majority without d.
+    network.advance(20 * ELECTION_MS);
+
+    expect([b.state.commitIndex, a.state.commitIndex]).toEqual([commitIndex, commitIndex]);
+  });
+
   test("commands that only removed voters lack are committed as soon as the last configuration is appended", () => {
     const a = leaderInAgreement();
     change(a, { remove: "bc" });
