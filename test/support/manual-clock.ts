@@ -3,85 +3,43 @@
  * order. All promise callbacks that one of them causes run before the next one.
  */
 
-import type { Clock, Timer } from "../../src/raft/interfaces/clock.ts";
+import { VirtualClock } from "../../src/store/testing/virtual-clock.ts";
 
-interface Scheduled {
-  readonly at: number;
-  readonly order: number;
-  readonly callback: () => void;
-}
-
-export class ManualClock implements Clock {
+export class ManualClock extends VirtualClock {
   /** The time of the wall clock when `now` is 0. By default, a day in the year 2030. */
   wallStart = 1_900_000_000_000;
-  #now = 0;
-  #order = 0;
-  #deferred: (() => void)[] = [];
-  readonly #timers: Scheduled[] = [];
-
-  now(): number {
-    return this.#now;
-  }
+  readonly #deferred: (() => void)[] = [];
 
   wallTime(): number {
-    return this.wallStart + this.#now;
-  }
-
-  setTimer(delayMs: number, callback: () => void): Timer {
-    const timer = { at: this.#now + Math.max(0, delayMs), order: this.#order++, callback };
-    let at = this.#timers.findIndex((other) => other.at > timer.at);
-    if (at === -1) at = this.#timers.length;
-    this.#timers.splice(at, 0, timer);
-    return {
-      cancel: () => {
-        const place = this.#timers.indexOf(timer);
-        if (place !== -1) this.#timers.splice(place, 1);
-      },
-    };
+    return this.wallStart + this.now();
   }
 
   defer(callback: () => void): void {
     this.#deferred.push(callback);
   }
 
-  soon(callback: () => void): void {
-    queueMicrotask(callback);
-  }
-
   /** Advances the time by `ms`, and runs everything that is due until then. */
   async advance(ms: number): Promise<void> {
-    const end = this.#now + ms;
-    await this.#runWhile(() => (this.#timers[0]?.at ?? Infinity) <= end);
-    this.#now = end;
+    const end = this.now() + ms;
+    await this.#runTo(end);
+    this.leapTo(end);
   }
 
   /** Like `advance`, but runs only the timers, and does not wait for what they cause. */
   advanceSync(ms: number): void {
-    const end = this.#now + ms;
-    while ((this.#timers[0]?.at ?? Infinity) <= end) this.#runNextTimer();
-    this.#now = end;
+    const end = this.now() + ms;
+    while (this.fireBy(end));
+    this.leapTo(end);
   }
 
-  /** Simulates a paused process: advances the time by `ms` without running anything. Many timers may be due afterwards. */
-  leap(ms: number): void {
-    this.#now += ms;
-  }
-
-  /** Time until the next timer is due, or `undefined` without a timer. */
+  /** Like `idleMs`, but `undefined` without a timer. */
   get next(): number | undefined {
-    const [timer] = this.#timers;
-    return timer && timer.at - this.#now;
-  }
-
-  /** Number of pending timers. */
-  get timers(): number {
-    return this.#timers.length;
+    return this.timers === 0 ? undefined : this.idleMs;
   }
 
   /** Advances the time until `condition` returns true. Throws after `limitMs` of virtual time. */
   async until(condition: () => boolean, limitMs = 60_000): Promise<void> {
-    const end = this.#now + limitMs;
-    await this.#runWhile(() => (this.#timers[0]?.at ?? Infinity) <= end, condition);
+    await this.#runTo(this.now() + limitMs, condition);
     if (!condition())
       throw new Error(`the condition did not become true within ${limitMs} ms of virtual time`);
   }
@@ -91,7 +49,7 @@ export class ManualClock implements Clock {
   /** Advances the time until the promise settles. Returns its result. */
   settle<T>(promise: Promise<T>, limitMs?: number): Promise<T>;
   async settle(promise?: Promise<unknown>, limitMs = 60_000): Promise<unknown> {
-    if (promise === undefined) return this.#runWhile(() => false);
+    if (promise === undefined) return this.#runTo(-Infinity);
     let settled = false;
     const mark = (): void => void (settled = true);
     promise.then(mark, mark);
@@ -99,25 +57,15 @@ export class ManualClock implements Clock {
     return promise;
   }
 
-  async #runWhile(timersWanted: () => boolean, done: () => boolean = () => false): Promise<void> {
+  /** Runs deferred callbacks, and the timers that are due by `end`, until `done` returns true. */
+  async #runTo(end: number, done: () => boolean = () => false): Promise<void> {
     await drain();
     while (!done()) {
       const deferred = this.#deferred.shift();
-      if (deferred !== undefined) {
-        deferred();
-      } else {
-        if (this.#timers.length === 0 || !timersWanted()) return;
-        this.#runNextTimer();
-      }
+      if (deferred !== undefined) deferred();
+      else if (!this.fireBy(end)) return;
       await drain();
     }
-  }
-
-  #runNextTimer(): void {
-    const timer = this.#timers.shift();
-    if (timer === undefined) return;
-    this.#now = Math.max(this.#now, timer.at);
-    timer.callback();
   }
 }
 

@@ -2,7 +2,8 @@
 
 import * as timers from "node:timers";
 import { scheduler } from "node:timers/promises";
-import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
+import type { Timer } from "../../raft/interfaces/clock.ts";
+import { VirtualClock } from "./virtual-clock.ts";
 
 // A test can replace the global functions, and also those of the module, by fake timers.
 const { setTimeout, clearTimeout } = timers;
@@ -60,64 +61,42 @@ export class TestLoop {
   }
 }
 
-interface Pending {
-  readonly at: number;
-  readonly delayMs: number;
-  readonly callback: () => void;
-}
-
-export class TestClock implements Clock {
+export class TestClock extends VirtualClock {
   readonly #loop: TestLoop;
   #maxPauseMs: number;
-  readonly #timers = new Set<Pending>();
-  #now = 0;
 
   /** With `hasPauses`, short timers fire by themselves. This moves no other clock, so nothing expires because of it. */
   constructor(loop: TestLoop, hasPauses: boolean) {
+    super();
     this.#loop = loop;
     this.#maxPauseMs = hasPauses ? MAX_PAUSE_MS : -Infinity;
     loop.clocks.add(this);
-  }
-
-  now(): number {
-    return this.#now;
   }
 
   wallTime(): number {
     return this.#loop.wallTime;
   }
 
-  setTimer(delayMs: number, callback: () => void): Timer {
-    // With fractions, a rounding error could leave a rest that never passes.
-    const timer = { at: this.#now + Math.max(0, Math.ceil(delayMs)), delayMs, callback };
-    this.#timers.add(timer);
+  override setTimer(delayMs: number, callback: () => void): Timer {
     if (delayMs <= this.#maxPauseMs) void this.#loop.run();
-    return { cancel: () => void this.#timers.delete(timer) };
+    // With fractions, a rounding error could leave a rest that never passes.
+    return super.setTimer(Math.ceil(delayMs), callback);
   }
 
   defer(callback: () => void): void {
     if (this.#loop.clocks.has(this)) this.#loop.defer(callback);
   }
 
-  soon(callback: () => void): void {
-    void Promise.resolve().then(callback);
-  }
-
-  /** Time in milliseconds until the next timer is due, or `Infinity`. */
-  get idleMs(): number {
-    return (this.#first()?.at ?? Infinity) - this.#now;
-  }
-
   /** Jumps ahead, and then fires the timers that are due. So a timer that repeats fires only once, as in a process that was paused. */
   pass(ms: number): void {
-    this.#jumpTo(this.#now + ms);
+    this.#jumpTo(this.now() + ms);
   }
 
   /** Jumps to the end of a pending short timer (a pause) and fires it. Returns false if there is no such timer. */
   endPause(): boolean {
-    const pause = [...this.#timers].find(({ delayMs }) => delayMs <= this.#maxPauseMs);
-    if (pause !== undefined) this.#jumpTo(pause.at);
-    return pause !== undefined;
+    const end = this.endOfDelayUpTo(this.#maxPauseMs);
+    if (end !== undefined) this.#jumpTo(end);
+    return end !== undefined;
   }
 
   /** Makes all timers fire by themselves from now on, as short timers do. */
@@ -131,17 +110,8 @@ export class TestClock implements Clock {
   }
 
   #jumpTo(now: number): void {
-    this.#now = now;
-    for (let timer = this.#first(); timer !== undefined && timer.at <= now; timer = this.#first()) {
-      this.#timers.delete(timer);
-      timer.callback();
-    }
-  }
-
-  #first(): Pending | undefined {
-    let first: Pending | undefined;
-    for (const timer of this.#timers) if (timer.at < (first?.at ?? Infinity)) first = timer;
-    return first;
+    this.leapTo(now);
+    while (this.fireBy(now));
   }
 }
 
