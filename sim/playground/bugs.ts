@@ -5,7 +5,10 @@ import { figure8, splitVote, staleRead } from "./lessons.ts";
 import { crash, isolate, n1, n2, n3, script, stall, timeOut, write } from "./script.ts";
 
 export interface Bug {
+  /** The name in links and on the command line. */
   readonly id: string;
+  /** The file in `test/mutants`. Users do not see it. */
+  readonly mutant: string;
   readonly title: string;
   /** The events of the schedule. */
   readonly story: string;
@@ -20,7 +23,8 @@ const three = (durationMs: number) => ({ nodes: 3, durationMs });
 
 export const BUGS: readonly Bug[] = [
   {
-    id: "E03",
+    id: "vote-for-any-log",
+    mutant: "E03",
     title: "Voting without comparing logs",
     story: "n3 is cut off and misses a write. Then the leader crashes, and n3 asks for votes.",
     harm: "The new leader would overwrite a write that has succeeded.",
@@ -32,7 +36,8 @@ export const BUGS: readonly Bug[] = [
     }),
   },
   {
-    id: "E01",
+    id: "vote-for-longest-log",
+    mutant: "E01",
     title: "Voting for the longest log",
     story:
       "n1 is cut off, and appends two writes that it cannot commit. n2 takes over, commits an entry and crashes. Then n1 asks for votes with its longer, but older log.",
@@ -47,21 +52,24 @@ export const BUGS: readonly Bug[] = [
     }),
   },
   {
-    id: "E05",
+    id: "vote-twice",
+    mutant: "E05",
     title: "Voting twice in a term",
     story: "The leader crashes, and n2 and n5 ask for votes at the same moment.",
     harm: "With second votes, two candidates can win the same term.",
     schedule: splitVote.schedule,
   },
   {
-    id: "E06",
+    id: "forget-vote",
+    mutant: "E06",
     title: "Forgetting the vote in a restart",
     story: "n2 has voted for n1. It crashes and restarts.",
     harm: "n2 could vote again in the same term, and so help a second leader to win it.",
     schedule: script(three(1200), { 650: crash(n2, 200) }),
   },
   {
-    id: "R03",
+    id: "ignore-previous-term",
+    mutant: "R03",
     title: "Ignoring the term of the previous entry",
     story:
       "n1 is cut off with a write at index 3, where the others commit another entry. n1 returns just as n3 takes over and sends entry 4.",
@@ -74,7 +82,8 @@ export const BUGS: readonly Bug[] = [
     }),
   },
   {
-    id: "R22",
+    id: "trust-heartbeat",
+    mutant: "R22",
     title: "Trusting the commit index of a heartbeat",
     story:
       "n1 is cut off with a write at index 3, where the others commit another entry. Then n1 returns and gets a heartbeat.",
@@ -82,7 +91,8 @@ export const BUGS: readonly Bug[] = [
     schedule: script(three(1700), { 620: isolate(n1, 530), 650: write(n1), 800: timeOut(n2) }),
   },
   {
-    id: "R08",
+    id: "acknowledge-early",
+    mutant: "R08",
     title: "Acknowledging before the disk has it",
     story:
       "No fault is needed. Watch the very first entries: a follower answers while its cells are still dashed.",
@@ -91,14 +101,16 @@ export const BUGS: readonly Bug[] = [
     startMs: 330,
   },
   {
-    id: "R15",
+    id: "count-memory",
+    mutant: "R15",
     title: "Counting the leader's memory as a copy",
     story: "n3 is down, and the disk of the leader stalls. Then a client sends a write.",
     harm: "The write would succeed with one copy on a disk. If n1 crashes, n1 and n3 can elect a leader without it.",
     schedule: script(three(1000), { 620: crash(n3), 650: stall(n1), 700: write(n1) }),
   },
   {
-    id: "R10",
+    id: "commit-old-term",
+    mutant: "R10",
     title: "Committing an entry of an earlier term",
     story:
       "This is figure 8 of the Raft paper. n1 is elected again, and copies its old entry 3 to a majority, while n5 has a newer entry there.",
@@ -106,7 +118,8 @@ export const BUGS: readonly Bug[] = [
     schedule: figure8.schedule,
   },
   {
-    id: "D01",
+    id: "read-without-majority",
+    mutant: "D01",
     title: "Reading without asking a majority",
     story:
       "The leader n1 is cut off, and the others commit a write. Then n1 gets a local read, which may be stale, and a normal read, which may not.",

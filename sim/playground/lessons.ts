@@ -215,7 +215,7 @@ const deposed: Lesson = {
 
 export const figure8: Lesson = {
   id: "figure-8",
-  bug: "R10",
+  bug: "commit-old-term",
   title: "Figure 8: a majority is not enough",
   schedule: script(
     // One entry per message, so that an old entry travels without the no-op of the new leader.

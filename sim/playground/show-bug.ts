@@ -27,9 +27,12 @@ const SHRINKING = { maxRuns: 300, withinMs: 30_000, now: () => systemClock.now()
 
 /** Resolves with the exit code: 0 if the bug is caught, 1 if not, and 2 if the name is unknown. */
 export async function showBug(name: string): Promise<number> {
-  const bug = BUGS.find(({ id }) => id === name.toUpperCase());
+  const bug = BUGS.find(({ id }) => id === name);
   if (bug === undefined) {
-    const names = BUGS.map(({ id, title }) => `${invocation("sim", `--bug ${id}`)}   # ${title}\n`);
+    const width = Math.max(...BUGS.map(({ id }) => id.length));
+    const names = BUGS.map(
+      ({ id, title }) => `${invocation("sim", `--bug ${id.padEnd(width)}`)}   # ${title}\n`,
+    );
     if (name === "list") process.stdout.write(names.join(""));
     else process.stderr.write(`--bug must be one of these, not "${name}":\n${names.join("")}`);
     return name === "list" ? 0 : 2;

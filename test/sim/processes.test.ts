@@ -113,7 +113,7 @@ test("--time ends a run that is not finished, and a batch without a finished run
 });
 
 test("quorate sim --bug shows the change, the story of its violation, and that the bug is the cause", async () => {
-  const { stdout } = await run(process.execPath, [PROGRAM, "sim", "--bug", "R08"]);
+  const { stdout } = await run(process.execPath, [PROGRAM, "sim", "--bug", "acknowledge-early"]);
 
   expect(stdout).toMatch(
     /\+ send\(state, message\);.*store-before-send is violated:.*the same run passes/s,

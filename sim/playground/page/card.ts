@@ -65,7 +65,7 @@ function cardOf(player: Player): Card {
     return { kicker: `Seed ${seed}`, title: "Random faults", text: RANDOM, next: playing };
   if (source === undefined)
     return { kicker: "Free play", title: "Try to break it", text: FREE_PLAY, next: playing };
-  const kicker = bug === undefined ? "Your own run" : `Known bug ${bug.id}`;
+  const kicker = bug === undefined ? "Your own run" : "Known bug";
   const again = (): void => player.open({ ...player.scene, schedule: source.schedule });
   if (bug === undefined || !player.isScripted) {
     const text = `You have changed this run, so the story no longer applies. ${FREE_PLAY}`;

@@ -104,14 +104,14 @@ test("each kind of click leaves the past unchanged, and a link and a saved sched
 
 test.each(BUGS)(
   "the page catches the bug $id, and its schedule passes without it",
-  async ({ id }) => {
+  async ({ id, mutant }) => {
     const page = await visit(browser, `bug=${id}`);
     expect(await page.locator("#code ins").count()).toBeGreaterThan(0);
 
     await press(page, "Run with the bug");
     const [, property] =
       /property ([\w-]+) (?:\(.+\) )?is violated/.exec(await page.innerText("#verdict")) ?? [];
-    expect(brokenBy(id)).toContain(property);
+    expect(brokenBy(mutant)).toContain(property);
     expect(await (await visit(browser, await share(page))).innerText("#verdict")).toContain(
       property,
     );

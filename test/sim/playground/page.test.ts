@@ -10,7 +10,7 @@ test("the page stops at a bug, passes without it, and follows a click", async ({
   skip(CHROMIUM === undefined, WHY_NOT);
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
-  const page = await visit(browser, "bug=E03");
+  const page = await visit(browser, "bug=vote-for-any-log");
 
   await press(page, "Run with the bug");
   expect(await page.innerText("#verdict")).toMatch(

@@ -200,7 +200,7 @@ describe("a link", () => {
 
   test("a link has the version, the bug, the time and the schedule, also of a seed", async () => {
     for (const schedule of [staleRead.schedule, ...[1, 2, 3, 4, 5].map(scheduleOfSeed)]) {
-      const shared = { version: "1.2.3", bug: "D01", timeUs: 1234, schedule };
+      const shared = { version: "1.2.3", bug: "vote-twice", timeUs: 1234, schedule };
       expect(await sharedIn(await fragmentOf(shared))).toEqual(shared);
     }
   });
@@ -281,10 +281,10 @@ describe("the built page", () => {
 
   test.each(BUGS)(
     "the bug $id violates its property, and its schedule passes without it @slow",
-    async ({ id, schedule }) => {
+    async ({ id, mutant, schedule }) => {
       const { events } = await runInPage(schedule, id);
 
-      expect(brokenBy(id)).toContain(
+      expect(brokenBy(mutant)).toContain(
         events.find((event) => event.type === "violation")?.violation.property,
       );
       expect((await runProfile(schedule)).violation).toBeUndefined();

@@ -205,7 +205,7 @@ test("a duplicate holds the new instance, a rollback rebuilds nothing, and an in
   expect(await audit(db)).toBe(5006);
 
   for (const id of IDS) await restart(id, 3);
-  // It is only dropped after ten minutes. The simulator checks that (L22).
+  // It is only dropped after ten minutes. The simulator checks that.
   await expect
     .poll(async () => (await db.listIndexes()).filter(({ isEnforced }) => !isEnforced), PATIENCE)
     .toMatchObject([{ name: "byCity", state: "ready" }]);
