@@ -1,4 +1,4 @@
-/** Three cores in memory. Writes are durable at once and messages arrive at once. */
+/** Three cores in memory. Writes are durable at once and messages arrive at once. It uses only `quorate/core`, and has no checks that would cost time. */
 
 import type * as Core from "../../src/raft/core/index.ts";
 import type { Configuration, Input, Ready, StoredState } from "../../src/raft/core/index.ts";

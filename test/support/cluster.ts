@@ -1,5 +1,9 @@
-/** A cluster of real nodes whose disks and network are in memory. It runs in virtual time. */
+/**
+ * A cluster of real nodes whose disks and network are in memory. It runs in virtual time, with any state machine. Unlike `scenario`, it lets
+ * a test reach into a node, hold a single write or message, and set every option.
+ */
 
+import type { RaftClientOptions } from "../../src/raft/client/options.ts";
 import type { NodeOptions } from "../../src/raft/node/node.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
 import { LogStorage } from "../../src/raft/storage/log/storage.ts";
@@ -16,14 +20,18 @@ import { ManualClock } from "./manual-clock.ts";
 const SEGMENT_BYTES = 8192;
 
 export type JournalNode = RaftNode<number, undefined, readonly string[]>;
-export type JournalOptions = Partial<NodeOptions<number, undefined, readonly string[]>>;
+export type JournalOptions = Options<number, undefined, readonly string[]>;
+type Options<Result, Query, Answer> = Partial<NodeOptions<Result, Query, Answer>>;
 
-export interface ClusterOptions {
+export interface ClusterOptions<Result = number, Query = undefined, Answer = readonly string[]> {
+  readonly clock?: ManualClock;
   readonly size?: number;
   readonly seed?: number;
   readonly policy?: DeliveryPolicy;
-  /** Options for all members, or a function that returns those of one member. */
-  readonly node?: JournalOptions | ((id: string) => JournalOptions);
+  /** Options for all members, or a function that returns those of one member. Without `stateMachine`, it runs a `Journal`. */
+  readonly node?:
+    | Options<Result, Query, Answer>
+    | ((id: string, clock: ManualClock) => Options<Result, Query, Answer>);
   readonly machine?: (id: string, clock: ManualClock) => Journal;
   /** Returns how long a write or a read takes. By default they take no time. */
   readonly diskMs?: (random: () => number) => number;
@@ -31,34 +39,37 @@ export interface ClusterOptions {
   readonly storage?: (storage: Storage, id: string) => Storage;
 }
 
-export interface Server {
+export interface Server<Result = number, Query = undefined, Answer = readonly string[]> {
   readonly id: string;
   readonly disk: MemoryDisk;
   /** The files of the member since its last start. */
   readonly store: SlowFolder;
   readonly transport: MemoryTransport;
   readonly machine: Journal;
-  readonly node: JournalNode;
+  readonly node: RaftNode<Result, Query, Answer>;
   /** Whether the member runs. `false` after a stop or a crash. */
   isUp: boolean;
 }
 
-export class Cluster {
-  readonly clock = new ManualClock();
+export class Cluster<Result = number, Query = undefined, Answer = readonly string[]> {
+  readonly clock: ManualClock;
   readonly random: () => number;
   readonly network: MemoryNetwork;
-  readonly servers = new Map<string, Server>();
+  readonly servers = new Map<string, Server<Result, Query, Answer>>();
   readonly log: string[] = [];
-  readonly #options: ClusterOptions;
+  readonly #options: ClusterOptions<Result, Query, Answer>;
 
-  private constructor(options: ClusterOptions) {
+  private constructor(options: ClusterOptions<Result, Query, Answer>) {
     this.#options = options;
+    this.clock = options.clock ?? new ManualClock();
     this.random = seededRandom(options.seed ?? 1);
     this.network = new MemoryNetwork({ clock: this.clock, policy: options.policy });
   }
 
   /** Creates a cluster and starts its members, one after the other. */
-  static async start(options: ClusterOptions = {}): Promise<Cluster> {
+  static async start<Result = number, Query = undefined, Answer = readonly string[]>(
+    options: ClusterOptions<Result, Query, Answer> = {},
+  ): Promise<Cluster<Result, Query, Answer>> {
     const cluster = Cluster.prepare(options);
     for (const id of cluster.ids) await cluster.boot(id);
     return cluster;
@@ -74,7 +85,9 @@ export class Cluster {
   }
 
   /** Creates a cluster without starting its members. */
-  static prepare(options: ClusterOptions = {}): Cluster {
+  static prepare<Result = number, Query = undefined, Answer = readonly string[]>(
+    options: ClusterOptions<Result, Query, Answer> = {},
+  ): Cluster<Result, Query, Answer> {
     return new Cluster(options);
   }
 
@@ -83,7 +96,7 @@ export class Cluster {
   }
 
   /** The members that are running. */
-  get running(): Server[] {
+  get running(): Server<Result, Query, Answer>[] {
     return [...this.servers.values()].filter(({ isUp }) => isUp);
   }
 
@@ -91,8 +104,8 @@ export class Cluster {
   async boot(
     id: string,
     disk: MemoryDisk = this.servers.get(id)?.disk ?? new MemoryDisk(),
-    overrides: JournalOptions = {},
-  ): Promise<Server> {
+    overrides: Options<Result, Query, Answer> = {},
+  ): Promise<Server<Result, Query, Answer>> {
     const { diskMs, node, machine: makeMachine } = this.#options;
     const store = new SlowFolder(disk.folder(), {
       clock: this.clock,
@@ -102,12 +115,12 @@ export class Cluster {
     const machine = makeMachine?.(id, this.clock) ?? new Journal();
     const storage = new LogStorage(store, { segmentBytes: SEGMENT_BYTES });
     const record = (text: string): void => void this.log.push(text);
-    const options = { ...(typeof node === "function" ? node(id) : node), ...overrides };
+    const options = { ...(typeof node === "function" ? node(id, this.clock) : node), ...overrides };
     const transport = this.network.transport(`${id}:1`);
-    const starting = RaftNode.start({
+    const starting = RaftNode.start<Result, Query, Answer>({
       id,
       members: this.ids.map((each) => ({ id: each, address: `${each}:1` })),
-      stateMachine: machine,
+      stateMachine: machine as never,
       storage: this.#options.storage?.(storage, id) ?? storage,
       transport,
       clock: this.clock,
@@ -116,7 +129,7 @@ export class Cluster {
       ...options,
       tuning: { invariants: "all", ...options.tuning },
     });
-    const server: Server = {
+    const server: Server<Result, Query, Answer> = {
       id,
       disk,
       store,
@@ -131,14 +144,20 @@ export class Cluster {
     return server;
   }
 
-  server(id: string): Server {
+  server(id: string): Server<Result, Query, Answer> {
     const server = this.servers.get(id);
     if (server === undefined) throw new Error(`${id} was never started`);
     return server;
   }
 
-  node(id: string): JournalNode {
+  node(id: string): RaftNode<Result, Query, Answer> {
     return this.server(id).node;
+  }
+
+  /** Returns the options for a client of all members. */
+  clientOptions(name: string = "client"): RaftClientOptions {
+    const [endpoints, link] = [this.ids.map((id) => `${id}:1`), this.network.clientLink(name)];
+    return { endpoints, link, clock: this.clock, random: this.random };
   }
 
   /**
@@ -176,8 +195,8 @@ export class Cluster {
   }
 
   /** Waits until a member other than `but` leads. Returns the leader with the highest term. */
-  async leader(but?: JournalNode): Promise<JournalNode> {
-    const leading = (): JournalNode | undefined =>
+  async leader(but?: RaftNode<Result, Query, Answer>): Promise<RaftNode<Result, Query, Answer>> {
+    const leading = (): RaftNode<Result, Query, Answer> | undefined =>
       this.running
         .map(({ node }) => node)
         .filter((node) => node !== but && node.status().role === "leader")
@@ -188,7 +207,7 @@ export class Cluster {
     return leader;
   }
 
-  followersOf(leader: JournalNode): JournalNode[] {
+  followersOf(leader: RaftNode<Result, Query, Answer>): RaftNode<Result, Query, Answer>[] {
     return this.running.map(({ node }) => node).filter((node) => node !== leader);
   }
 

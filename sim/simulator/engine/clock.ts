@@ -4,6 +4,8 @@
  *
  * A deferred callback runs a few microseconds later, never in the same microsecond. A callback of `soon` runs together
  * with the promises of the current event, as on a real machine.
+ *
+ * Unlike the `VirtualClock` of tests, it has no time of its own: its timers are events of the scheduler, next to packets and writes.
  */
 
 import type { Clock, Timer } from "../../../src/raft/interfaces/clock.ts";

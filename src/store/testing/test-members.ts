@@ -1,4 +1,4 @@
-/** The three members of a test cluster. */
+/** The three members of a test cluster. They do not run in the simulator, because the handlers of a service may wait for real I/O. */
 
 import { isDeepStrictEqual } from "node:util";
 import { RaftError } from "../../raft/errors.ts";

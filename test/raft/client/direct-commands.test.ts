@@ -7,11 +7,9 @@ import type { RaftError } from "../../../src/raft/errors.ts";
 import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import { RaftNode } from "../../../src/raft/node/node.ts";
-import type { NodeOptions } from "../../../src/raft/node/node.ts";
-import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
-import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
+import type { NodeOptions, RaftNode } from "../../../src/raft/node/node.ts";
 import { failure, outcome } from "../../store/support/client.ts";
+import { Cluster } from "../../support/cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 /** Adds the first byte of each command, and returns what `resultOf` makes of the total. */
@@ -49,23 +47,10 @@ const clock = new ManualClock();
 
 /** Starts the only member of a cluster, and a client. */
 async function start<Result, Query, Answer>(served: Served<Result, Query, Answer>) {
-  const network = new MemoryNetwork({ clock });
-  const starting = RaftNode.start({
-    id: "n1",
-    members: [{ id: "n1", address: "n1:1" }],
-    storage: memoryStorage(new MemoryDisk()),
-    transport: network.transport("n1:1"),
-    clock,
-    random: () => 0.5,
-    ...served,
-  });
-  const node = await outcome(clock, starting);
-  node.on("error", () => undefined);
-  const link = network.clientLink("client");
-  const client = RaftClient.connect({ endpoints: ["n1:1"], link, clock, random: () => 0.5 });
-  onTestFinished(async () => {
-    await outcome(clock, Promise.all([client.close(), node.stop()]));
-  });
+  const cluster = await Cluster.start({ size: 1, clock, node: served });
+  const node = cluster.node("n1");
+  const client = RaftClient.connect(cluster.clientOptions());
+  onTestFinished(() => outcome(clock, client.close()).then(() => cluster.stop()));
   await outcome(clock, node.waitForLeader());
   return { node, client };
 }

@@ -18,16 +18,14 @@ import type {
 import type { StateTable, Tables } from "../../../src/raft/interfaces/tables.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import type { StoreParts } from "../../../src/store/member/kv-store.ts";
-import { RaftNode } from "../../../src/raft/node/node.ts";
-import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { levelTables } from "../../../src/raft/tables/level.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { durableStateConformance } from "../../../src/raft/conformance/state-machine.ts";
 import type { DurableStateFixture } from "../../../src/raft/conformance/state-machine.ts";
-import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { failure, outcome } from "../../store/support/client.ts";
 import { FakeCluster } from "../../store/support/fake-cluster.ts";
+import { Cluster } from "../../support/cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { seededRandom } from "../../support/random.ts";
 import { numberCodec, TestDisk } from "../tables/support.ts";
@@ -356,30 +354,15 @@ function served(tables: Tables): StateMachine<unknown, string, number> {
 test.each([{ maxSessions: 1 }, { sessionTimeoutMs: 100 }])(
   "rule 61: all members apply the same commands although only one of them has %j",
   async (limits) => {
-    const clock = new ManualClock();
-    const network = new MemoryNetwork({ clock, policy: () => [5] });
-    const members = ["n1", "n2", "n3"].map((id) => ({ id, address: `${id}:1` }));
-    const starting = members.map(({ id, address }, at) =>
-      RaftNode.start({
-        id,
-        members,
-        storage: memoryStorage(new MemoryDisk()),
-        transport: network.transport(address),
-        clock,
-        random: () => 0.1 + 0.3 * at,
+    const cluster = await Cluster.start({
+      policy: () => [5],
+      node: (id, clock) => ({
+        random: () => 0.1 + 0.3 * (Number(id[1]) - 1),
         ...withClients(new Counter(), { clock, ...(id === "n3" && limits) }),
       }),
-    );
-    const nodes = await outcome(clock, Promise.all(starting));
-    const endpoints = members.map(({ address }) => address);
-    const clients = [0.3, 0.6].map((each) =>
-      RaftClient.connect({
-        endpoints,
-        link: network.clientLink(`${each}`),
-        clock,
-        random: () => each,
-      }),
-    );
+    });
+    const [{ clock }, nodes] = [cluster, cluster.running.map(({ node }) => node)];
+    const clients = ["c1", "c2"].map((name) => RaftClient.connect(cluster.clientOptions(name)));
 
     for (const client of [...clients, ...clients]) {
       await outcome(clock, client.propose(Uint8Array.of(1)));
@@ -389,7 +372,7 @@ test.each([{ maxSessions: 1 }, { sessionTimeoutMs: 100 }])(
     const reads = await outcome(clock, Promise.all(nodes.map((node) => node.read())));
     expect(reads.map(({ answer }) => answer)).toEqual([4, 4, 4]);
     await outcome(clock, Promise.all(clients.map((client) => client.close())));
-    await outcome(clock, Promise.all(nodes.map((node) => node.stop())));
+    await cluster.stop();
   },
 );
 
@@ -431,28 +414,12 @@ function withDelay(cluster: FakeCluster, delayMs: number): ClientLink {
 }
 
 test("a cluster with any state machine survives a crash of its leader, and applies each command once @slow", async () => {
-  const clock = new ManualClock();
-  const network = new MemoryNetwork({ clock, policy: () => [5] });
-  const members = ["n1", "n2", "n3"].map((id) => ({ id, address: `${id}:1` }));
-  let seed = 0.1;
-  const starting = members.map(({ id, address }) =>
-    RaftNode.start({
-      id,
-      members,
-      storage: memoryStorage(new MemoryDisk()),
-      transport: network.transport(address),
-      clock,
-      random: () => (seed = (seed * 7.3 + 0.17) % 1),
-      ...withClients(new Counter(), { clock }),
-    }),
-  );
-  const nodes = await outcome(clock, Promise.all(starting));
-  const counter = RaftClient.connect<Counter>({
-    endpoints: members.map(({ address }) => address),
-    link: network.clientLink("client"),
-    clock,
-    random: () => 0.5,
+  const cluster = await Cluster.start({
+    policy: () => [5],
+    node: (_, clock) => withClients(new Counter(), { clock }),
   });
+  const [{ clock, network }, nodes] = [cluster, cluster.running.map(({ node }) => node)];
+  const counter = RaftClient.connect<Counter>(cluster.clientOptions());
   const add = (): Promise<unknown> => counter.propose(Uint8Array.of(1));
 
   const leader = await outcome(clock, counter.waitForLeader());
@@ -468,6 +435,8 @@ test("a cluster with any state machine survives a crash of its leader, and appli
   const answers = (await outcome(clock, Promise.all(reads))).map(({ answer }) => answer);
   expect(answers).toEqual([200, 200]);
   await outcome(clock, counter.close());
-  await outcome(clock, Promise.all(nodes.map((node) => node.stop())));
+  await cluster.stop();
+  // The last messages arrive.
+  await clock.advance(5);
   expect(clock.timers).toBe(0);
 });

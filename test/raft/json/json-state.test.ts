@@ -10,13 +10,13 @@ import type {
 } from "../../../src/raft/interfaces/state-machine.ts";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import {
-  MemoryDisk,
   MemoryNetwork,
   memoryStorage,
   Notifier,
   RaftNode,
   Refusal,
 } from "../../../src/raft/index.ts";
+import { Cluster } from "../../support/cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { quickConformance } from "../../support/conformance.ts";
 
@@ -83,8 +83,6 @@ test("a command without a JSON form is rejected when it is created", () => {
 });
 
 async function startCounter(check?: (command: unknown) => boolean, whileLeading?: LeaderTask) {
-  const clock = new ManualClock();
-  const network = new MemoryNetwork({ clock });
   const machine = jsonState({
     name: "unnamed",
     initial: { total: 0 },
@@ -94,6 +92,9 @@ async function startCounter(check?: (command: unknown) => boolean, whileLeading?
       return (state.total += add);
     },
   });
+  const clock = new ManualClock();
+  const network = new MemoryNetwork({ clock });
+  // A `Cluster` would lose the type of the commands, which the tests check.
   const starting = RaftNode.start({
     id: "n1",
     members: [{ id: "n1", address: "n1:1" }],
@@ -148,18 +149,11 @@ test("a command is rejected if the option check returns false or throws", async 
 });
 
 test("after apply has thrown, the node goes on, and a corrected version continues with all data", async () => {
-  const clock = new ManualClock();
-  const disk = new MemoryDisk();
+  const cluster = Cluster.prepare<unknown, undefined, unknown>({ size: 1 });
+  const { clock } = cluster;
   const start = async (apply: (list: number[], command: { items?: number[] }) => number) => {
-    const starting = RaftNode.start({
-      id: "n1",
-      members: [{ id: "n1", address: "n1:1" }],
-      storage: memoryStorage(disk),
-      transport: new MemoryNetwork({ clock }).transport("n1:1"),
-      clock,
-      stateMachine: jsonState({ name: "unnamed", initial: [0], apply }),
-    });
-    const node = await clock.settle(starting);
+    const stateMachine = jsonState({ name: "unnamed", initial: [0], apply });
+    const { node } = await cluster.boot("n1", undefined, { stateMachine });
     await clock.settle(node.waitForLeader());
     return node;
   };
@@ -169,7 +163,7 @@ test("after apply has thrown, the node goes on, and a corrected version continue
     code: "RAFT_APPLY_FAILED",
     outcome: "unknown",
   });
-  expect((await clock.settle(wrong.read())).answer).toEqual([0, 1]);
+  expect((await clock.settle(wrong.read(undefined))).answer).toEqual([0, 1]);
   await clock.settle(wrong.stop());
 
   const right = await start((list, { items = [] }) => list.push(...items));

@@ -29,6 +29,7 @@ class ProxiedTransport extends TcpTransport {
   }
 }
 
+/** Unlike `Cluster`, it has real sockets, because the end of a connection is what these tests are about. */
 class SocketCluster {
   readonly clock = new ManualTimers();
   readonly nodes: JournalNode[] = [];

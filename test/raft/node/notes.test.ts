@@ -19,7 +19,7 @@ type OnFlush = (id: string, cluster: Cluster) => Promise<void> | void;
 async function start(size: number, onFlush: OnFlush = (_, cluster) => delay(cluster, 20)) {
   const disks = new Map<string, StateDisk>();
   const journals = new Map<string, DurableJournal>();
-  const cluster: Cluster = Cluster.prepare({
+  const cluster: Cluster = Cluster.prepare<number, undefined, readonly string[]>({
     size,
     storage: (storage) => Object.assign(storage, { keepAside }),
     machine(id) {

@@ -3,11 +3,9 @@
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { RaftError } from "../../../src/raft/errors.ts";
-import { RaftNode } from "../../../src/raft/node/node.ts";
+import type { RaftNode } from "../../../src/raft/node/node.ts";
 import { Notifier } from "../../../src/raft/interfaces/waiting.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import { memoryStorage } from "../../../src/raft/storage/memory.ts";
-import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { Cluster } from "../../support/cluster.ts";
 import { Journal } from "../../support/journal.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -19,17 +17,8 @@ async function startSingleMember<Query, Answer>(
   machine: StateMachine<unknown, Query, Answer>,
   limits = {},
 ): Promise<RaftNode<unknown, Query, Answer>> {
-  const network = new MemoryNetwork({ clock });
-  const starting = RaftNode.start<unknown, Query, Answer>({
-    id: "n1",
-    members: [{ id: "n1", address: "n1:1" }],
-    stateMachine: machine,
-    storage: memoryStorage(),
-    transport: network.transport("n1:1"),
-    clock,
-    limits,
-  });
-  const node = await clock.settle(starting);
+  const cluster = await Cluster.start({ size: 1, clock, node: { stateMachine: machine, limits } });
+  const node = cluster.node("n1");
   await clock.settle(node.waitForLeader());
   return node;
 }

@@ -23,7 +23,6 @@ import type { MachineQuery } from "../../../src/store/protocol/queries.ts";
 import { encodeAsApplication, storeRights } from "../../../src/store/member/command-roles.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { decode } from "../../../src/raft/codec/msgpack.ts";
-import { RaftNode } from "../../../src/raft/node/node.ts";
 import { encodeMemberRequest, KINDS } from "../../../src/raft/protocol/requests.ts";
 import type { ClientRequest, MemberRequest } from "../../../src/raft/protocol/requests.ts";
 import { decodeResponses } from "../../../src/raft/protocol/responses.ts";
@@ -31,13 +30,10 @@ import type { ClientResponse } from "../../../src/raft/protocol/responses.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import type { SessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { membersFrom } from "../../../src/raft/protocol/status.ts";
-import { MemoryDisk } from "../../../src/raft/storage/memory.ts";
-import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
-import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { EXAMPLES } from "../../store/support/example-commands.ts";
 import { allPlaces, commandsWithLease } from "../../store/support/lease-places.ts";
 import { requestFrame } from "../../store/support/request-frame.ts";
-import { ManualClock } from "../../support/manual-clock.ts";
+import { Cluster } from "../../support/cluster.ts";
 import { allowedBy, ROLES } from "../../support/roles.ts";
 
 const shop: Caller = { name: "shop", role: "application" };
@@ -55,11 +51,20 @@ const counter = defineMachine("counter", {
 
 /** A real member with the store, whose clients can be any caller. */
 class World {
-  readonly clock = new ManualClock();
-  readonly log: string[] = [];
-  readonly #network = new MemoryNetwork({ clock: this.clock });
-  readonly #disk = new MemoryDisk();
-  #node: RaftNode | undefined;
+  readonly #cluster = Cluster.prepare({
+    size: 1,
+    node(_, clock) {
+      const store = kvStore({ clock, machines: [counter, simplest] });
+      const onClient: typeof store.onClient = (host, connection) => {
+        const [role, name] = connection.remote.split(/[.:]/);
+        const remote = "10.0.0.9:4711";
+        return store.onClient(host, Object.assign(connection, { caller: { role, name }, remote }));
+      };
+      return { ...store, onClient };
+    },
+  });
+  readonly clock = this.#cluster.clock;
+  readonly log = this.#cluster.log;
 
   static async start(): Promise<World> {
     const world = new World();
@@ -69,44 +74,25 @@ class World {
 
   /** Starts the member, after it has stopped if it runs. Resolves when it is ready. */
   async restart(): Promise<void> {
-    const { clock } = this;
-    if (this.#node !== undefined) await clock.settle(this.#node.stop());
-    const store = kvStore({ clock, machines: [counter, simplest] });
-    const record = (line: string): void => void this.log.push(line);
-    const starting = RaftNode.start({
-      id: "n1",
-      members: [{ id: "n1", address: "n1:1" }],
-      storage: new LogStorage(this.#disk.folder(), { segmentBytes: 65_536 }),
-      transport: this.#network.transport("n1:1"),
-      clock,
-      logger: { info: record, warn: record, error: record },
-      ...store,
-      onClient(host, connection) {
-        const [role, name] = connection.remote.split(/[.:]/);
-        const remote = "10.0.0.9:4711";
-        return store.onClient(host, Object.assign(connection, { caller: { role, name }, remote }));
-      },
-    });
-    this.#node = (await clock.settle(starting)) as RaftNode;
-    await clock.settle(this.#node.ready());
-    await clock.advance(500);
+    await this.#cluster.stop();
+    await this.clock.settle((await this.#cluster.boot("n1")).node.ready());
+    await this.clock.advance(500);
     this.log.length = 0;
   }
 
-  get lastIndex(): number | undefined {
-    return this.#node?.status().lastIndex;
+  get lastIndex(): number {
+    return this.#cluster.node("n1").status().lastIndex;
   }
 
   client({ role, name }: Caller): Client {
-    const link = this.#network.clientLink(`${role}.${name}`);
-    return Client.connect({ endpoints: ["n1:1"], link, clock: this.clock });
+    return Client.connect(this.#cluster.clientOptions(`${role}.${name}`));
   }
 
   /** Sends a request on a new connection. Returns its response, or `undefined` if it waits. */
   async send({ role, name }: Caller, request: ClientRequest): Promise<ClientResponse | undefined> {
     const frames: Uint8Array[] = [];
     const handler = { onFrame: (frame: Uint8Array) => void frames.push(frame), onClose() {} };
-    const link = this.#network.clientLink(`${role}.${name}`);
+    const link = this.#cluster.network.clientLink(`${role}.${name}`);
     const connection = await this.clock.settle(link.connect("n1:1", handler));
     connection.send(requestFrame([request]));
     await this.clock.advance(30);

@@ -2,44 +2,42 @@
 
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { withClients } from "../../../src/raft/client/index.ts";
-import { MemoryDisk, MemoryNetwork, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
 import type { Replicated, Storage } from "../../../src/raft/index.ts";
 import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import { DefinitionCalls, MemberCalls } from "../../../src/raft/service/calls.ts";
-import { Rng } from "../../../sim/simulator/util/random.ts";
 import { Lines } from "../../store/embed/members.ts";
-import { ManualClock } from "../../support/manual-clock.ts";
+import { Cluster } from "../../support/cluster.ts";
 
 type Member<State> = Replicated<State, unknown, unknown> & { logger: Lines; kill(): Promise<void> };
 
 /** Starts one member for each definition. They are numbered from 1, and the first one leads. */
 export async function membersOf<State = Record<string, unknown>>(...definitions: object[]) {
-  const clock = new ManualClock();
-  const network = new MemoryNetwork({ clock });
-  const rng = new Rng(1, "members");
-  const random = () => rng.below(2 ** 30) / 2 ** 30;
-  const members = definitions.map((_, at) => ({ id: `n${at + 1}`, address: `n${at + 1}:1` }));
-  const disks: MemoryDisk[] = [];
-  const storages: Storage[] = [];
+  const storages = new Map<string, Storage>();
+  const cluster = Cluster.prepare<unknown, unknown, unknown>({
+    size: definitions.length,
+    storage: (storage, id) => (storages.set(id, storage), storage),
+  });
+  const { clock, network } = cluster;
   const running: Member<State>[] = [];
   const at = (n: number) => running[n] as Member<State>;
   const settle = <Value>(promise: Promise<Value>) => clock.settle(promise);
 
   async function start(n: number, definition: object): Promise<Member<State>> {
-    const [id, logger, disk] = [`n${n}`, new Lines(), (disks[n] ??= new MemoryDisk())];
+    const [id, logger, options] = [`n${n}`, new Lines(), cluster.clientOptions(`c${n}`)];
     const stateMachine = stateMachineOf(definition as AnyDefinition);
-    const endpoints = members.map(({ address }) => address);
-    const place = n <= members.length ? { members } : { join: endpoints, address: `${id}:1` };
-    const parts = { storage: memoryStorage(disk), transport: network.transport(`${id}:1`) };
-    storages[n] = parts.storage;
-    const served = withClients(stateMachine, { clock });
-    const node = await settle(
-      RaftNode.start({ id, clock, random, logger, ...place, ...parts, ...served }),
-    );
-    node.on("error", () => undefined);
-    const link = network.clientLink(`c${n}`);
-    const client = new Calls({ endpoints, stateMachine: stateMachine.name, link, clock, random });
+    const joining = {
+      members: undefined,
+      join: cluster.ids.map((each) => `${each}:1`),
+      address: `${id}:1`,
+    };
+    const own = {
+      logger,
+      ...(n > definitions.length && joining),
+      ...withClients(stateMachine, { clock }),
+    };
+    const { node, disk } = await cluster.boot(id, undefined, own);
+    const client = new Calls({ ...options, stateMachine: stateMachine.name });
     const close = () => settle(client.close().then(() => node.stop()));
     const kill = () => {
       network.crash(id);
@@ -76,7 +74,7 @@ export async function membersOf<State = Record<string, unknown>>(...definitions:
     start,
     lead,
     deploy,
-    storageOf: (n: number) => storages[n] as Storage,
+    storageOf: (n: number) => storages.get(`n${n}`) as Storage,
     propose: (n: number, ...call: Parameters<Member<State>["propose"]>) =>
       settle(at(n).propose(...call)),
     read: (n: number) => settle(at(n).read()),

@@ -8,13 +8,12 @@ import { RaftClient } from "../../../src/raft/client/client.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { STORE_NAME } from "../../../src/store/protocol/commands.ts";
-import { SoloMember } from "../support/solo-member.ts";
+import { startSolo } from "../support/world.ts";
 
 async function start() {
-  const member = await SoloMember.start();
-  const { clock, node } = member;
-  const a = Client.connect(member.clientOptions());
-  const b = Client.connect(member.clientOptions());
+  const { cluster, clock, node } = await startSolo();
+  const a = Client.connect(cluster.clientOptions());
+  const b = Client.connect(cluster.clientOptions());
   const stop = async (): Promise<void> => {
     await clock.settle(Promise.all([a.close(), b.close()]));
     await clock.settle(node.stop());
@@ -143,10 +142,9 @@ test("the lists of a queue say when its jobs are due, and have dead letters of m
 });
 
 test("a RaftClient can read the store like any other state machine, which refuses invalid queries", async () => {
-  const member = await SoloMember.start();
-  const { clock, node } = member;
-  const client = Client.connect(member.clientOptions());
-  const plain = RaftClient.connect({ ...member.clientOptions(), stateMachine: STORE_NAME });
+  const { cluster, clock, node } = await startSolo();
+  const client = Client.connect(cluster.clientOptions());
+  const plain = RaftClient.connect({ ...cluster.clientOptions(), stateMachine: STORE_NAME });
   await clock.settle(client.put("k", Uint8Array.of(7)));
 
   const { answer } = await clock.settle(plain.read({ type: "get", key: "k" }));
@@ -159,9 +157,8 @@ test("a RaftClient can read the store like any other state machine, which refuse
 });
 
 test("clients that wait for changes and locks take no places of other reads", async () => {
-  const member = await SoloMember.start({ limits: { maxReads: 1 } });
-  const { clock, node } = member;
-  const [a, b] = [0, 1].map(() => Client.connect(member.clientOptions()));
+  const { cluster, clock, node } = await startSolo({ limits: { maxReads: 1 } });
+  const [a, b] = [0, 1].map(() => Client.connect(cluster.clientOptions()));
   if (a === undefined || b === undefined) throw new Error("two clients are needed");
   const lock = await clock.settle(a.lock("l").acquire());
   const events = a.watch({ key: "k" });
@@ -210,8 +207,8 @@ test.each([
 );
 
 test("a waiting call ends with its reason instead of a timeout if answers are slow", async () => {
-  const member = await SoloMember.start();
-  const [{ clock, node }, options] = [member, member.clientOptions()];
+  const { cluster, clock, node } = await startSolo();
+  const options = cluster.clientOptions();
   const fast = options.link as ClientLink;
   const link: ClientLink = {
     close: () => fast.close(),

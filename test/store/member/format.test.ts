@@ -11,48 +11,31 @@ import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
 import type { StoreParts } from "../../../src/store/member/kv-store.ts";
-import { RaftNode } from "../../../src/raft/node/node.ts";
-import type { NodeOptions } from "../../../src/raft/node/node.ts";
-import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
+import type { NodeOptions, RaftNode } from "../../../src/raft/node/node.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
-import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
-import { seededRandom } from "../../support/random.ts";
-import { ManualClock } from "../../support/manual-clock.ts";
+import { Cluster } from "../../support/cluster.ts";
 import { TestDisk } from "../../raft/tables/support.ts";
 
 const IDS = ["n1", "n2", "n3"];
-
-interface Member {
-  readonly node: RaftNode;
-  readonly store: StoreParts;
-}
 
 type StartOptions = Partial<Pick<NodeOptions, "snapshot" | "join" | "address" | "members">>;
 
 /** A cluster of stores. Each member runs a build of its own. */
 class Builds {
-  readonly clock = new ManualClock();
   /** Names of the members that receive no entries and no snapshots. */
   readonly starved = new Set<string>();
-  readonly network = new MemoryNetwork({
-    clock: this.clock,
+  readonly #cluster = Cluster.prepare<unknown, unknown, unknown>({
     policy: ({ type }, _, to) =>
       this.starved.has(to) && (type === "AppendEntries" || type === "SnapshotChunk") ? [] : [2],
   });
-  readonly members = new Map<string, Member>();
+  readonly clock = this.#cluster.clock;
+  readonly network = this.#cluster.network;
+  readonly log = this.#cluster.log;
+  readonly client = Client.connect(this.#cluster.clientOptions());
   /** The disks of the states. Without one, a state is in memory. */
   readonly states = new Map<string, TestDisk>();
-  readonly client: Client;
-  readonly log: string[] = [];
-  readonly #logs = new Map<string, MemoryDisk>();
-  readonly #random = seededRandom(1);
-
-  constructor() {
-    const endpoints = IDS.map((id) => `${id}:1`);
-    const link = this.network.clientLink("client");
-    this.client = Client.connect({ endpoints, link, clock: this.clock, random: this.#random });
-  }
+  readonly #stores = new Map<string, StoreParts>();
 
   /** Starts all members with this build, and waits until they have a leader. */
   static async start(
@@ -70,50 +53,31 @@ class Builds {
     return this.clock.settle(call);
   }
 
-  async boot(id: string, build: number, options: StartOptions = {}): Promise<Member> {
+  async boot(id: string, build: number, options: StartOptions = {}): Promise<void> {
     const { clock, states } = this;
-    const log = this.#logs.get(id) ?? new MemoryDisk();
-    this.#logs.set(id, log);
     const state = states.get(id)?.store();
     const tables: Tables = state === undefined ? memoryTables() : durableTables(state, clock);
     const store = storeOfBuild(build, { clock, tables });
-    const record = (line: string): void => void this.log.push(line);
-    const starting = RaftNode.start({
-      id,
-      members: IDS.map((each) => ({ id: each, address: `${each}:1` })),
-      storage: memoryStorage(log),
-      transport: this.network.transport(`${id}:1`),
-      clock,
-      random: this.#random,
-      logger: { info: record, warn: record, error: record },
-      ...store,
-      ...options,
-    });
-    const node = (await this.settle(starting)) as RaftNode;
-    node.on("error", () => undefined);
-    this.members.set(id, { node, store });
-    return { node, store };
+    await this.#cluster.boot(id, undefined, { ...store, ...options });
+    this.#stores.set(id, store);
   }
 
   async stop(id: string): Promise<void> {
-    await this.settle(this.node(id).stop());
-    this.members.delete(id);
+    await this.#cluster.shutDown(id);
+    this.#stores.delete(id);
   }
 
   node(id: string): RaftNode {
-    const member = this.members.get(id);
-    if (member === undefined) throw new Error(`${id} does not run`);
-    return member.node;
+    return this.#cluster.node(id);
   }
 
   get leader(): RaftNode | undefined {
-    const nodes = [...this.members.values()].map(({ node }) => node);
-    return nodes.find((node) => node.status().role === "leader");
+    return this.#cluster.running.find(({ node }) => node.status().role === "leader")?.node;
   }
 
   /** The format version of each running member. */
   get versions(): readonly number[] {
-    return [...this.members.values()].map(({ store }) => versionOf(store));
+    return [...this.#stores.values()].map(versionOf);
   }
 
   async untilVersion(version: number): Promise<void> {

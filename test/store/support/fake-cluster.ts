@@ -1,6 +1,6 @@
 /**
  * A cluster without Raft. Its nodes, at `<name>:1`, share one log and one state machine. The test appoints the leader,
- * and a script decides what happens to each command, so that a client meets any situation in any order.
+ * and a script decides what happens to each command, so that a client meets any situation in any order. Real members cannot be made to do that.
  */
 
 import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";

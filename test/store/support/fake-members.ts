@@ -1,6 +1,8 @@
 /**
  * Members that execute the calls of clients for leases, locks and jobs, without a network. The test decides which calls fail, and how. Each
  * call settles as that of a `Client` does: within its time limit, and at once when its signal aborts.
+ *
+ * No other cluster can do that: a real client repeats a call whose answer is lost, so locks and workers would hardly ever see such a fate.
  */
 
 import type { CallOptions } from "../../../src/raft/client/options.ts";

@@ -8,6 +8,15 @@ import { Cluster } from "../../support/cluster.ts";
 import type { ClusterOptions, JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
 
+/** Starts a cluster of one member with the store. The member does not lead yet. */
+export async function startSolo(options: Pick<JournalOptions, "limits"> = {}) {
+  const cluster = await Cluster.start({
+    size: 1,
+    node: (_, clock) => ({ ...options, ...kvStore({ clock }) }),
+  });
+  return { cluster, clock: cluster.clock, node: cluster.node("n1") };
+}
+
 export class World {
   readonly cluster: Cluster;
   readonly clients: Client[] = [];
@@ -25,17 +34,13 @@ export class World {
     } = {},
     store: (id: string, clock: Cluster["clock"]) => StoreOptions = () => ({}),
   ): Promise<World> {
-    const cluster: Cluster = Cluster.prepare({
+    const cluster = await Cluster.start({
       ...options,
-      node: (id) => ({
-        ...(kvStore({
-          ...store(id, cluster.clock),
-          clock: cluster.clock,
-        }) as unknown as JournalOptions),
+      node: (id, clock) => ({
+        ...(kvStore({ ...store(id, clock), clock }) as unknown as JournalOptions),
         ...options.timing,
       }),
     });
-    for (const id of cluster.ids) await cluster.boot(id);
     await cluster.leader();
     return new World(cluster);
   }

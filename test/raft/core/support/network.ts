@@ -1,4 +1,4 @@
-/** A cluster of cores and a network that delivers messages only when a test asks for it. */
+/** A cluster of cores and a network that delivers messages only when a test asks for it. It has no nodes, so each step of a core is visible. */
 
 import type { Message } from "../../../../src/raft/core/message.ts";
 import type { RaftOptions } from "../../../../src/raft/core/options.ts";

@@ -12,9 +12,6 @@ import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import type { SessionCommand, SessionResult } from "../../../../src/raft/codec/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
-import { RaftNode } from "../../../../src/raft/node/node.ts";
-import { MemoryNetwork } from "../../../../src/raft/transport/memory.ts";
-import { ManualClock } from "../../../support/manual-clock.ts";
 import { Cluster } from "../../../support/cluster.ts";
 import { DurableJournal } from "../../../support/durable-journal.ts";
 import type { StateDisk } from "../../../support/durable-journal.ts";
@@ -413,18 +410,9 @@ describe("a new cluster", () => {
       random: seededRandom(1),
     });
 
-    const clock = new ManualClock();
-    const starting = RaftNode.start({
-      ...kvStore({ clock }),
-      id: "n1",
-      members: [{ id: "n1", address: "n1:1" }],
-      storage: memoryStorage(disk),
-      transport: new MemoryNetwork({ clock }).transport("n1:1"),
-      clock,
-      random: seededRandom(2),
-    });
-    const node = await clock.settle(starting);
-    await clock.until(() => node.status().role === "leader");
+    const cluster = Cluster.prepare({ size: 1, node: (_, clock) => kvStore({ clock }) });
+    const [{ clock }, { node }] = [cluster, await cluster.boot("n1", disk)];
+    await cluster.leader();
     const propose = async (session: SessionCommand): Promise<SessionResult<unknown>> => {
       const call = new NodeCall<unknown>(undefined, () => false);
       node.submitEncoded(encodeSessionCommand(session), call, 0);

@@ -3,14 +3,13 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Client } from "../../../../src/store/client/client.ts";
 import { failure, outcome, setUp } from "../../support/client.ts";
-import { SoloMember } from "../../support/solo-member.ts";
+import { startSolo } from "../../support/world.ts";
 import { INVALID } from "../../../../src/store/protocol/results.ts";
 import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 
 test("store rules 2 and 7: a key expires in an idle cluster, which then writes nothing @slow", async () => {
-  const member = await SoloMember.start();
-  const { clock, node } = member;
-  const client = Client.connect(member.clientOptions());
+  const { cluster, clock, node } = await startSolo();
+  const client = Client.connect(cluster.clientOptions());
   await clock.settle(client.waitForLeader());
   // The leader raises the format version first.
   await clock.advance(1_000);
@@ -28,9 +27,8 @@ test("store rules 2 and 7: a key expires in an idle cluster, which then writes n
 });
 
 test("a new cluster accepts a key with a TTL as its first command", async () => {
-  const member = await SoloMember.start();
-  const { clock, node } = member;
-  const client = Client.connect(member.clientOptions());
+  const { cluster, clock, node } = await startSolo();
+  const client = Client.connect(cluster.clientOptions());
   expect(await clock.settle(client.put("k", "v", { ttlMs: 1_000 }))).toMatchObject({
     status: "ok",
   });

@@ -12,11 +12,8 @@ import type { TransactionClient } from "../../../../src/store/client/transaction
 import { fromStored } from "../../../../src/store/protocol/values.ts";
 import type { PlainValue } from "../../../../src/store/protocol/values.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
-import { RaftNode } from "../../../../src/raft/node/node.ts";
-import { memoryStorage } from "../../../../src/raft/storage/memory.ts";
-import { MemoryNetwork } from "../../../../src/raft/transport/memory.ts";
+import { Cluster } from "../../../support/cluster.ts";
 import { seededRandom } from "../../../support/random.ts";
-import { ManualClock } from "../../../support/manual-clock.ts";
 import { failure, outcome, setUp } from "../../support/client.ts";
 import type { Setup } from "../../support/client.ts";
 import type { FakeCluster } from "../../support/fake-cluster.ts";
@@ -486,35 +483,19 @@ test("a transaction that waits for its turn ends with its time limit and its sig
 });
 
 const ACCOUNTS = ["a", "b", "c", "d"];
-const IDS = ["n1", "n2", "n3"];
 
 test.each([1, 2, 3])(
   "store rule 16: concurrent transfers keep the total constant while the leader changes, with seed %i @slow",
   async (seed) => {
-    const clock = new ManualClock();
     const random = seededRandom(seed);
-    const network = new MemoryNetwork({ clock, policy: () => [1 + 4 * random()] });
-    const nodes: RaftNode[] = [];
-    for (const id of IDS) {
-      const starting = RaftNode.start({
-        id,
-        members: IDS.map((each) => ({ id: each, address: `${each}:1` })),
-        storage: memoryStorage(),
-        transport: network.transport(`${id}:1`),
-        clock,
-        random,
-        ...kvStore({ clock }),
-      });
-      nodes.push((await clock.settle(starting)) as RaftNode);
-    }
+    const cluster = await Cluster.start({
+      seed,
+      policy: () => [1 + 4 * random()],
+      node: (_, clock) => kvStore({ clock }),
+    });
+    const { clock, network } = cluster;
     const clients = ["c1", "c2", "c3", "c4"].map((name) =>
-      Client.connect({
-        endpoints: IDS.map((id) => `${id}:1`),
-        link: network.clientLink(name),
-        clock,
-        random,
-        timeoutMs: 60_000,
-      }),
+      Client.connect({ ...cluster.clientOptions(name), timeoutMs: 60_000 }),
     );
     const [first] = clients as [Client];
     const leader = (await clock.settle(first.waitForLeader())).id;
@@ -543,7 +524,7 @@ test.each([1, 2, 3])(
     const done = Promise.all(all);
     done.catch(() => undefined);
     await clock.advance(100);
-    for (const other of [...IDS, "c1", "c2", "c3", "c4"]) network.cut(leader, other);
+    for (const other of [...cluster.ids, "c1", "c2", "c3", "c4"]) network.cut(leader, other);
     await clock.advance(3_000);
     network.healAll();
     await clock.settle(done);
@@ -552,7 +533,7 @@ test.each([1, 2, 3])(
     expect(new Map(entries.map(({ key, value }) => [key, value]))).toEqual(expected);
     expect((await clock.settle(first.waitForLeader())).id).not.toBe(leader);
     for (const client of clients) await clock.settle(client.close());
-    for (const node of nodes) await clock.settle(node.stop());
+    await cluster.stop();
   },
 );
 
