@@ -143,8 +143,8 @@ export class Child extends EventEmitter<ChildEvents> {
       const onMessage = (message: FromChild): void => {
         if (wanted(message)) end(() => resolve(message));
       };
-      const onExit = (): void => end(() => reject(this.#ended()));
-      const onAbort = (): void => end(() => reject(new Error(`${this.#name} was given up`)));
+      const onExit = (): void => end(() => reject(this.#failure("has ended")));
+      const onAbort = (): void => end(() => reject(this.#failure("has not responded in time")));
       this.on("message", onMessage);
       this.#process.on("close", onExit);
       signal?.addEventListener("abort", onAbort);
@@ -153,7 +153,7 @@ export class Child extends EventEmitter<ChildEvents> {
 
   /** Throws with the last error output of the process if it has ended. */
   throwIfEnded(): void {
-    if (!alive.has(this.#process)) throw this.#ended();
+    if (!alive.has(this.#process)) throw this.#failure("has ended");
   }
 
   /** Closes its standard input and waits until the process has ended. */
@@ -170,8 +170,8 @@ export class Child extends EventEmitter<ChildEvents> {
     if (message.type === "applied") this.#appliedMs = message.afterMs;
   }
 
-  #ended(): Error {
-    return new Error(`${this.#errorOutput}${this.#name} has ended`);
+  #failure(what: string): Error {
+    return new Error(`${this.#errorOutput}${this.#name} ${what}`);
   }
 
   /** Sends SIGKILL and waits until the process has ended. */

@@ -1,6 +1,6 @@
 /** Child processes of the benchmark. */
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { Child } from "../../bench/child.ts";
 
 test("a process that fails to start rejects with its output @slow", async () => {
@@ -11,5 +11,16 @@ test("a process that fails to start rejects with its output @slow", async () => 
   );
   await expect(Child.start(process.execPath, ["-e", "console.error(6 * 7)"])).rejects.toThrow(
     /^42\n.* has ended$/,
+  );
+});
+
+test("a member that does not lead in time fails with its log, which says what it waits for @slow", async () => {
+  const script = `console.error("wrong secret"); console.log('{"type":"ready"}'); process.stdin.resume()`;
+  const member = await Child.start(process.execPath, ["-e", script]);
+  onTestFinished(() => member.kill());
+  await expect.poll(() => member.errorOutput).not.toBe("");
+
+  await expect(member.untilLeader(AbortSignal.timeout(1))).rejects.toThrow(
+    /^wrong secret\n.* has not responded in time$/,
   );
 });
