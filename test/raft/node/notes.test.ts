@@ -8,6 +8,7 @@ import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { withSessions } from "../../../src/raft/server/sessions.ts";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { Cluster } from "../../support/cluster.ts";
+import type { JournalOptions } from "../../support/cluster.ts";
 import { DurableJournal } from "../../support/durable-journal.ts";
 import type { DurableOptions, StateDisk } from "../../support/durable-journal.ts";
 import { Journal } from "../../support/journal.ts";
@@ -19,7 +20,7 @@ type OnFlush = (id: string, cluster: Cluster) => Promise<void> | void;
 async function start(size: number, onFlush: OnFlush = (_, cluster) => delay(cluster, 20)) {
   const disks = new Map<string, StateDisk>();
   const journals = new Map<string, DurableJournal>();
-  const cluster: Cluster = Cluster.prepare<number, undefined, readonly string[]>({
+  const cluster: Cluster = Cluster.prepare({
     size,
     storage: (storage) => Object.assign(storage, { keepAside }),
     machine(id) {
@@ -32,7 +33,7 @@ async function start(size: number, onFlush: OnFlush = (_, cluster) => delay(clus
       journals.set(id, journal);
       return journal;
     },
-    node: (id) => ({
+    node: (id): JournalOptions => ({
       ...withClients(journals.get(id) as DurableJournal, { clock: cluster.clock }),
       snapshot: { everyEntries: 10, keepEntries: 1 },
       verifyEveryMs: 0,
