@@ -1,6 +1,6 @@
 /**
  * Histories: the operations of all clients with their start, end and result. The simulator and the tests with real
- * processes record them, the checkers (`linearizability`, `witness`, `session-guarantees`) read them, and
+ * processes record them, the checkers (`linearizability`, `witness`) read them, and
  * `history-file` stores them.
  *
  * Rules for recording outcomes:
@@ -28,7 +28,7 @@ export type Call =
       readonly op: "get";
       readonly key: string;
       /**
-       * Default: linearizable. A local read must only respect the session guarantees and reflect a prefix of the log.
+       * Default: linearizable. A local read must only reflect a prefix of the log.
        */
       readonly consistency?: "linearizable" | "local" | undefined;
     }

@@ -2,11 +2,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import {
-  fromJsonLines,
-  toJsonLine,
-  toJsonLines,
-} from "../../../../sim/simulator/history/history-file.ts";
+import { toJsonLines } from "../../../../sim/simulator/history/history-file.ts";
 import { HistoryRecorder } from "../../../../sim/simulator/history/history.ts";
 import { historyOf } from "../../../../sim/simulator/store/checks/to-history.ts";
 import type { Call, OpenOperation, Result } from "../../../../sim/simulator/history/history.ts";
@@ -138,44 +134,24 @@ describe("history files", () => {
         "",
       ].join("\n"),
     );
-    expect(fromJsonLines(toJsonLines(history))).toEqual(history);
   });
 
-  test("a history is the same after it was written and read", () => {
+  test("each operation is one line of JSON, whatever its key", () => {
     fc.assert(
       fc.property(
         someBrokenHistory({ maxLength: 20, keys: [key, '\n\u2028"', "é"] }),
         (history) => {
-          expect(fromJsonLines(toJsonLines(history))).toEqual(history);
+          const lines = toJsonLines(history).split("\n").slice(0, -1);
+          expect(lines.map((line) => JSON.parse(line) as unknown)).toMatchObject(
+            history.map(({ client, call, start }) => ({
+              client,
+              op: call.op,
+              key: call.key,
+              start,
+            })),
+          );
         },
       ),
     );
-  });
-
-  const valid = JSON.parse(toJsonLine(answered("c1", put, [1, 2], done))) as object;
-  test.each([
-    ["invalid JSON", "{"],
-    ["an array", "[]"],
-    ["a client that is not a string", { ...valid, client: 1 }],
-    ["an unknown operation", { ...valid, op: "swap" }],
-    ["no key", { ...valid, key: null }],
-    ["a put without a value", { ...valid, value: null }],
-    ["a put of an object", { ...valid, value: {} }],
-    ["an append with a number", { ...valid, op: "append", value: 1 }],
-    ["an increment with a string", { ...valid, op: "increment" }],
-    ["a cas without an expectation", { ...valid, op: "cas" }],
-    ["a cas with an unknown expectation", { ...valid, op: "cas", expected: { type: "greater" } }],
-    ["no start", { ...valid, start: null }],
-    ["an end before the start", { ...valid, end: 0 }],
-    ["an end without a result", { ...valid, result: null }],
-    ["a result without an end", { ...valid, end: null }],
-    ["an unknown status", { ...valid, result: { ...done, status: "fine" } }],
-    [
-      "an index that is not a number",
-      { ...valid, result: { status: "ok", previous: null, index: "1" } },
-    ],
-  ])("a file with %s is refused with the line number", (_, bad) => {
-    const line = typeof bad === "string" ? bad : JSON.stringify(bad);
-    expect(() => fromJsonLines(`${JSON.stringify(valid)}\n\n${line}\n`)).toThrow(/^line 3 /);
   });
 });

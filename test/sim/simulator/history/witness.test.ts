@@ -1,13 +1,9 @@
-/** Tests of the check by log index, with and without a golden log, and of the session guarantees. */
+/** Tests of the check by log index, with and without a golden log. */
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import type { GoldenCommand } from "../../../../sim/simulator/history/golden-log.ts";
 import type { Call, Operation } from "../../../../sim/simulator/history/history.ts";
-import {
-  findNonMonotonicRead,
-  findUnseenWrite,
-} from "../../../../sim/simulator/history/session-guarantees.ts";
 import { checkWitness } from "../../../../sim/simulator/history/witness.ts";
 import {
   answered,
@@ -37,10 +33,6 @@ function cas(value: string, expected: "absent" | "x" | "y"): Call {
 }
 
 /** A local read that takes two units of time. */
-function localRead(client: string, start: number, index: number): Operation {
-  return answered(client, local, [start, start + 2], { index });
-}
-
 function goldenOf(...calls: Call[]): GoldenCommand[] {
   return calls.map((call, at) => ({ index: at + 1, call }));
 }
@@ -278,40 +270,4 @@ test("200,000 operations with unknown outcomes are checked with the golden log @
   const options = { operations: 200_000, clients: 50, keys: 1000, unknownPercent: 1 };
   const { history, golden } = longHistory({ seed: 5, ...options });
   expect(checkWitness(history, { golden }).type).toBe("linearizable");
-});
-
-describe("session guarantees", () => {
-  test("findUnseenWrite finds a read that misses an earlier write of its client", () => {
-    const blind = localRead("c1", 3, 0);
-    expect(findUnseenWrite([written, blind])).toEqual({ read: blind, earlier: written });
-    expect(findUnseenWrite([written, localRead("c1", 3, 1)])).toBeUndefined();
-    expect(findUnseenWrite([written, localRead("c2", 3, 0)])).toBeUndefined();
-  });
-
-  test("findUnseenWrite ignores a write that overlaps the read", () => {
-    expect(findUnseenWrite([written, localRead("c1", 2, 0)])).toBeUndefined();
-  });
-
-  test("findUnseenWrite ignores writes that failed or have an unknown outcome", () => {
-    const failed = answered("c1", put("a"), [1, 2], { status: "wrong-type", index: 9 });
-    const refused = answered("c1", put("a"), [1, 2], { status: "rejected" });
-    const history = [failed, refused, unanswered("c1", put("a"), 1), localRead("c1", 3, 0)];
-    expect(findUnseenWrite(history)).toBeUndefined();
-  });
-
-  test("findNonMonotonicRead finds a read that reflects less than an earlier one", () => {
-    const [first, second, third] = [
-      localRead("c1", 1, 5),
-      localRead("c1", 10, 7),
-      localRead("c1", 20, 6),
-    ];
-    expect(findNonMonotonicRead([third, first, second])).toEqual({ read: third, earlier: second });
-    const overlapping = { ...localRead("c1", 11, 5), end: 15 };
-    expect(findNonMonotonicRead([first, second, overlapping, third])).toEqual({
-      read: third,
-      earlier: second,
-    });
-    expect(findNonMonotonicRead([first, second, localRead("c2", 20, 6)])).toBeUndefined();
-    expect(findNonMonotonicRead([first, second, localRead("c1", 12, 6)])).toBeUndefined();
-  });
 });
