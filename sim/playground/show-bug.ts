@@ -31,7 +31,8 @@ export async function showBug(name: string): Promise<number> {
   if (bug === undefined) {
     const width = Math.max(...BUGS.map(({ id }) => id.length));
     const names = BUGS.map(
-      ({ id, title }) => `${invocation("sim", `--bug ${id.padEnd(width)}`)}   # ${title}\n`,
+      ({ id, title }) =>
+        `${invocation("sim", `--bug ${id}`)}${" ".repeat(width - id.length)}   # ${title}\n`,
     );
     if (name === "list") process.stdout.write(names.join(""));
     else process.stderr.write(`--bug must be one of these, not "${name}":\n${names.join("")}`);
