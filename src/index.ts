@@ -147,7 +147,7 @@ export type { PlainValue, Plain } from "./store/protocol/values.ts";
 export type { CallOptions, ReadOptions } from "./raft/client/options.ts";
 export type { LogIndex } from "./raft/core/types.ts";
 export { isRaftError, RaftError } from "./raft/errors.ts";
-export type { LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
+export type { ErrorCodes, LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
 export type { Logger } from "./raft/interfaces/logger.ts";
 export type {
   MemberChange,

@@ -56,7 +56,7 @@ export const ERROR_CODES = [
   "RAFT_INTERNAL",
 ] as const;
 
-/** The error codes of each part of the package. An extension adds a property to this interface. @public */
+/** The error codes of each part of the package. An extension adds a property to this interface. */
 export interface ErrorCodes {
   readonly raft: (typeof ERROR_CODES)[number];
 }

@@ -4,7 +4,7 @@ export type { FoundingRecord } from "./core/founding.ts";
 export type { PeerStatus } from "./core/status.ts";
 export type { LogIndex, Role, Term } from "./core/types.ts";
 export { isRaftError, RaftError } from "./errors.ts";
-export type { LeaderHint, Outcome, RaftErrorCode, RaftErrorOptions } from "./errors.ts";
+export type { ErrorCodes, LeaderHint, Outcome, RaftErrorCode, RaftErrorOptions } from "./errors.ts";
 export { systemClock } from "./interfaces/clock.ts";
 export type { Clock, Timer } from "./interfaces/clock.ts";
 export { jsonState } from "./json/json-state.ts";
