@@ -6,7 +6,7 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
-const MAX_FILE_LINES = 1000;
+const MAX_FILE_LINES = { src: 800, bench: 1000, sim: 1000 };
 const MAX_FUNCTION_LINES = 70;
 const PARTS = ["raft/", "store/", "tools/", "simulator/"];
 
@@ -322,10 +322,8 @@ test("every source file begins with a comment", () => {
   expect(undocumented.map(({ path }) => path)).toEqual([]);
 });
 
-test(`no source file is longer than ${MAX_FILE_LINES} lines`, () => {
-  const long = ["src", "bench", "sim"]
-    .flatMap(sourcesIn)
-    .filter(({ text }) => text.split("\n").length > MAX_FILE_LINES);
+test.each(Object.entries(MAX_FILE_LINES))("no file in %s is longer than %i lines", (folder, max) => {
+  const long = sourcesIn(folder).filter(({ text }) => text.split("\n").length > max);
   expect(long.map(({ path }) => path)).toEqual([]);
 });
 

@@ -28,10 +28,13 @@ import {
   syncFile,
   syncFolder,
 } from "../util/folders.ts";
+import { Database, isIntact, NOTES } from "./database.ts";
 import { checkManifest, checkTableFile, DamagedFile } from "./level-check.ts";
 import type { RecordCheck } from "./level-check.ts";
 import { isLog } from "./level-database.ts";
-import type { FileOwner, ReceivedFiles, TableStore } from "./records.ts";
+import { unseal } from "./records.ts";
+import type { FileOwner, ReceivedFiles, TableChange, TableStore } from "./records.ts";
+import { emptyStage } from "./stage.ts";
 
 /** The operations of a store in LevelDB that a copy needs. */
 export interface FileStore extends TableStore {
@@ -147,7 +150,7 @@ export class LevelFiles implements StateFiles {
   }
 
   #errorIn(name: string): Promise<unknown> {
-    return checkTableFile(join(this.#path, name), this.#owner.isIntact).catch((error) => error);
+    return checkTableFile(join(this.#path, name), isIntact).catch((error) => error);
   }
 
   receive(id: string, index: LogIndex): IncomingFiles | undefined {
@@ -251,7 +254,7 @@ export class LevelFiles implements StateFiles {
         await truncate(join(folder, manifest.name), manifest.size - 1);
         await copy.open({ isNew: false });
       });
-      await this.#owner.takeOver(copy, index);
+      await takeOver(new Database(copy), this.#owner.storeId(), index);
     } catch (error) {
       throw isRaftError(error, "RAFT_CORRUPT")
         ? new DamagedFile("MANIFEST-* or *.log", error)
@@ -299,7 +302,7 @@ export class LevelFiles implements StateFiles {
   /** `crc` is the checksum of the bytes as they arrived. It shows whose disk has damaged the file. */
   async #checkReceived(path: string, name: string, crc: number): Promise<void> {
     try {
-      if (TABLE.test(name)) await checkTableFile(path, this.#owner.isIntact);
+      if (TABLE.test(name)) await checkTableFile(path, isIntact);
       else if (name.startsWith("MANIFEST")) await checkManifest(path);
     } catch (error) {
       let stored = 0;
@@ -320,4 +323,14 @@ async function syncAndClose(file: FileHandle): Promise<void> {
   } finally {
     await file.close();
   }
+}
+
+/** Gives a copy of another member's store to the log `storeId`, without that member's notes. Rejects unless it has the complete state at `index`. */
+async function takeOver(copy: Database, storeId: string, index: LogIndex): Promise<void> {
+  verify((await copy.readMeta()) && copy.meta.index === index, "batches are missing in the files");
+  await emptyStage(copy);
+  const notes = await copy.recordsIn(copy.prefix + NOTES);
+  for (const [key, record] of notes) unseal(key.slice(copy.prefix.length), record);
+  const deletions = notes.map(([key]): TableChange => [key, undefined]);
+  await copy.write({ ...copy.meta, storeId }, deletions, { sync: true });
 }

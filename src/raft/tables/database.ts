@@ -1,0 +1,228 @@
+/**
+ * The database of durable tables: the layout of its keys, and the chain of batches that shows whether it is complete.
+ *
+ * ```
+ *   meta/0000007                       the log index, the store id of the log, and the current generation
+ *   data/0000003/accounts/alice        the key `alice` of the table `accounts`, in generation 3
+ *   data/0000003/~accounts/alice       a staged change of this key; an empty record deletes it
+ *   data/0000003/~~note/verification   a note of the node, which is not a part of the state
+ *   data/0000003/~~kept/0000000/2      the first of two parts of `keep`, from a `close` until the next batch
+ * ```
+ *
+ * - Each batch replaces `meta/n` by `meta/n+1`. If the database has lost a batch but not the next one, it contains two such
+ *   records, and is not used.
+ * - A snapshot is restored in many batches, as a new generation. The next flush makes this generation current. Then the others
+ *   are deleted. The state of another log is replaced in the same way, so its own log finds it unchanged until that flush.
+ * - Each value has a checksum, because LevelDB does not verify its own checksums when it reads.
+ */
+
+import type { LogIndex } from "../core/types.ts";
+import { isRaftError, RaftError } from "../errors.ts";
+import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
+import { readingSnapshot } from "../codec/blocks.ts";
+import { atLimit } from "../util/bounds.ts";
+import { CHANGE_BYTES, DELETED } from "./durable-table.ts";
+import type { Change } from "./durable-table.ts";
+import { contentOf, seal, unseal } from "./records.ts";
+import type { TableChange, TableRecord, TableStore } from "./records.ts";
+
+export const VERSION = 4;
+
+/** Prefix of the paths of staged changes. It sorts after the names of all tables. */
+export const STAGED = "~";
+export const NOTES = "~~note";
+export const KEPT = "~~kept";
+const PREFIX_BYTES = dataPath(0).length;
+
+/** The content of the `meta` record. */
+export interface Meta {
+  readonly storeId: string;
+  readonly index: LogIndex;
+  readonly generation: number;
+  /** Whether the staged changes are a part of the state. */
+  readonly isMoving?: boolean;
+}
+
+export class Database {
+  readonly store: TableStore;
+  /** The last `meta` record and its number. */
+  meta: Meta = { storeId: "", index: 0, generation: 0 };
+  number = 0;
+  /** The generation that is being read. After a restore it is newer than that in `meta`, until the next flush. */
+  generation = 0;
+  /** Set when damaged data was read. */
+  damage: RaftError | undefined;
+  /** The last batch. After a failed batch or flush, all later ones fail, too. */
+  writing: Promise<void> = Promise.resolve();
+  /** The removal of other generations. It never rejects. */
+  clearing: Promise<void> = Promise.resolve();
+  /** Deletions that join the next batch. */
+  stale: TableChange[] = [];
+
+  constructor(store: TableStore) {
+    this.store = store;
+  }
+
+  /** The beginning of all keys of the generation that is being read. */
+  get prefix(): string {
+    return dataPath(this.generation);
+  }
+
+  /** Opens the store as an empty one for the log `storeId`. */
+  async openNew(storeId: string): Promise<void> {
+    await this.store.open({ isNew: true });
+    this.meta = { storeId, index: 0, generation: 0 };
+    this.number = 0;
+    this.writing = Promise.resolve();
+    this.damage = undefined;
+  }
+
+  /** Returns all records below a folder, such as `meta`, with their checksums. */
+  async recordsIn(folder: string): Promise<readonly TableRecord[]> {
+    const found: TableRecord[] = [];
+    const range = { start: `${folder}/`, end: `${folder}0`, reverse: false };
+    for await (const page of this.store.pages(range)) found.push(...page);
+    return found;
+  }
+
+  /** Reads the `meta` record. Returns `false` if the data is incomplete. Throws `RAFT_FORMAT_VERSION`. */
+  async readMeta(): Promise<boolean> {
+    const found = await this.recordsIn("meta");
+    const [record] = found;
+    if (record === undefined || found.length > 1) return false;
+    const [path, bytes] = record;
+    const content = await readingSnapshot(
+      Promise.resolve().then(() => arrayFrom(decode(unseal(path, bytes)))),
+    );
+    const [version, storeId, number, generation, index, moving] = content;
+    // Data that counts as missing is deleted.
+    if (version !== VERSION) {
+      const text = `the tables have version ${String(version)} of their format, expected version ${VERSION}`;
+      throw new RaftError(
+        "RAFT_FORMAT_VERSION",
+        `${text}: start the version that has written them`,
+      );
+    }
+    if (typeof storeId !== "string" || path !== metaPath(naturalFrom(number))) return false;
+    this.number = naturalFrom(number);
+    const isMoving = moving === true;
+    this.generation = naturalFrom(generation);
+    this.meta = { storeId, index: naturalFrom(index), generation: this.generation, isMoving };
+    return true;
+  }
+
+  /**
+   * Writes the changes and a new `meta` record as one batch. `given` is the content of that record; by default, the content stays the same.
+   */
+  write(
+    given: Meta | undefined,
+    changes: Iterable<TableChange>,
+    options: { readonly sync: boolean },
+  ): Promise<void> {
+    const write = async (): Promise<void> => {
+      if (this.damage !== undefined) throw this.damage;
+      const meta = given ?? this.meta;
+      const number = this.number + 1;
+      const path = metaPath(number);
+      const { storeId, generation, index, isMoving } = meta;
+      const content = encode([VERSION, storeId, number, generation, index, isMoving]);
+      const replaced: readonly TableChange[] = [
+        ...this.stale.splice(0),
+        [metaPath(this.number), undefined],
+        [path, seal(path, content)],
+      ];
+      await this.store.batch(joined(replaced, changes), options).catch(this.rethrow);
+      this.number = number;
+      this.meta = meta;
+    };
+    return this.enqueue(write);
+  }
+
+  /** Runs `work` after the batches so far. If it fails, all later batches fail. */
+  enqueue(work: () => Promise<void> | void): Promise<void> {
+    return (this.writing = this.writing.then(work));
+  }
+
+  /** Runs `work` after the batches so far, and delays later ones. */
+  betweenBatches<Value>(work: () => Promise<Value>): Promise<Value> {
+    const before = this.writing;
+    const result = before.then(work);
+    (this.writing = Promise.allSettled([result]).then(() => before)).catch(() => undefined);
+    return result;
+  }
+
+  /** Deletes all records that do not belong to the current generation. Later restores use higher numbers. */
+  clearOthers(): void {
+    const { generation } = this.meta;
+    const ranges = [
+      { start: dataPath(0), end: dataPath(generation) },
+      { start: dataPath(generation + 1), end: dataPath(this.number + 1) },
+    ];
+    const clear = async (): Promise<void> => {
+      for (const range of ranges) await this.store.clear(range);
+    };
+    // If this fails, the disk has failed, and the next batch will report it.
+    this.clearing = this.clearing.then(clear).catch(() => undefined);
+  }
+
+  /** Remembers damage, so that the data is not used again. */
+  noticed(error: unknown): unknown {
+    if (isRaftError(error, "RAFT_CORRUPT")) this.damage ??= error;
+    return error;
+  }
+
+  readonly rethrow = (error: unknown): never => {
+    throw this.noticed(error);
+  };
+}
+
+function metaPath(number: number): string {
+  return `meta/${sortable(number)}`;
+}
+
+export function dataPath(generation: number): string {
+  return `data/${sortable(generation)}/`;
+}
+
+export function sortable(number: number): string {
+  return number.toString(36).padStart(7, "0");
+}
+
+/** Converts table changes to store changes, and adds each checksum on demand. `deletion` is the record to write for a deleted key. */
+export function* sealed(
+  prefix: string,
+  changes: Iterable<Change<Uint8Array>>,
+  deletion?: Uint8Array,
+): Generator<TableChange> {
+  for (const [path, value] of changes)
+    yield [prefix + path, value === DELETED ? deletion : seal(path, value)];
+}
+
+export function* inParts(
+  changes: Iterable<TableChange>,
+  maxBytes: number,
+): Generator<readonly TableChange[]> {
+  let [part, bytes]: [TableChange[], number] = [[], 0];
+  for (const change of changes) {
+    part.push(change);
+    bytes += CHANGE_BYTES + change[0].length + (change[1]?.length ?? 0);
+    if (!atLimit("stagedBytes", bytes >= maxBytes)) continue;
+    yield part;
+    [part, bytes] = [[], 0];
+  }
+  yield part;
+}
+
+export function* joined<Item>(first: Iterable<Item>, second: Iterable<Item>): Generator<Item> {
+  yield* first;
+  yield* second;
+}
+
+/** Checks a record with any key of the store. It runs for millions of them, so it does not decode the key. */
+export function isIntact(key: Uint8Array, record: Uint8Array): boolean {
+  if (key.length <= PREFIX_BYTES) return contentOf(key, record) !== undefined;
+  const mark = STAGED.charCodeAt(0);
+  const isStaged = key[PREFIX_BYTES] === mark && key[PREFIX_BYTES + 1] !== mark;
+  if (isStaged && record.length === 0) return true;
+  return contentOf(key.subarray(PREFIX_BYTES + Number(isStaged)), record) !== undefined;
+}
