@@ -250,7 +250,7 @@ test("commands print only through terminal.ts, which escapes control characters"
 test("only three source files ask whether they run on Windows", () => {
   const asking = sourcesIn("src").filter(({ text }) => /win32|IS_WINDOWS/.test(text));
   expect(asking.map(({ path }) => path).toSorted()).toEqual([
-    "src/raft/transport/look-up.ts",
+    "src/raft/transport/host-names.ts",
     "src/raft/util/folders.ts",
     "src/raft/util/platform.ts",
   ]);
@@ -322,10 +322,13 @@ test("every source file begins with a comment", () => {
   expect(undocumented.map(({ path }) => path)).toEqual([]);
 });
 
-test.each(Object.entries(MAX_FILE_LINES))("no file in %s is longer than %i lines", (folder, max) => {
-  const long = sourcesIn(folder).filter(({ text }) => text.split("\n").length > max);
-  expect(long.map(({ path }) => path)).toEqual([]);
-});
+test.each(Object.entries(MAX_FILE_LINES))(
+  "no file in %s is longer than %i lines",
+  (folder, max) => {
+    const long = sourcesIn(folder).filter(({ text }) => text.split("\n").length > max);
+    expect(long.map(({ path }) => path)).toEqual([]);
+  },
+);
 
 test(`no function is longer than ${MAX_FUNCTION_LINES} lines @slow`, () => {
   const long = ["src", "bench", "sim"].flatMap(sourcesIn).flatMap(longFunctionsOf);

@@ -23,7 +23,7 @@ import { fileStorage } from "../../src/raft/storage/file-storage.ts";
 import { createToken } from "../../src/raft/transport/tokens.ts";
 import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
 import { TcpTransport } from "../../src/raft/transport/tcp.ts";
-import { version } from "../../src/raft/util/version.ts";
+import { version } from "../../src/raft/util/environment.ts";
 import { closeAll } from "../raft/transport/fixtures.ts";
 import { captureHandshakes, fieldsIn, withServer } from "./handshakes.ts";
 import { FORMATS } from "./messages.ts";

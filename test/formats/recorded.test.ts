@@ -26,7 +26,7 @@ import type { Change } from "../../src/raft/storage/log/format.ts";
 import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { createToken } from "../../src/raft/transport/tokens.ts";
-import { version as currentVersion } from "../../src/raft/util/version.ts";
+import { version as currentVersion } from "../../src/raft/util/environment.ts";
 import { FakeSource } from "../store/support/fake-source.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { closeAll, TestNode } from "../raft/transport/fixtures.ts";

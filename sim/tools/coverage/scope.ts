@@ -29,7 +29,6 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/service/",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
-    "raft/util/version.ts",
   ],
   "HTTP, metrics, and the clients of other software": [
     "integrations/",

@@ -16,7 +16,7 @@ import type { AnyDriver } from "./driver.ts";
 import { describeObstacle } from "../parts/peer-addresses.ts";
 import type { NodeLimits, Settings, SnapshotPolicy } from "./options.ts";
 import type { RaftOptions } from "../core/options.ts";
-import { version } from "../util/version.ts";
+import { version } from "../util/environment.ts";
 import type { PastEvent } from "./events.ts";
 import { isStalled, toleranceOf } from "../core/health.ts";
 import { logEndOf } from "./survivors.ts";

@@ -31,7 +31,7 @@ import type { ClientRequest, ReadType } from "../protocol/requests.ts";
 import type { SessionResult } from "../codec/sessions.ts";
 import { Outbox } from "./outbox.ts";
 import type { ClientHost, ClientServer, ClientServerOptions, Reader } from "./server.ts";
-import { version } from "../util/version.ts";
+import { version } from "../util/environment.ts";
 import type { Patience } from "../util/load-shedding.ts";
 
 const CONSISTENCY = {

@@ -10,7 +10,7 @@ import { rejection } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { readOnlyFolder } from "../storage/log/file-folder.ts";
 import { LogInspection } from "../storage/log/inspection.ts";
-import { addressesOf } from "../transport/look-up.ts";
+import { addressesOf } from "../transport/host-names.ts";
 import { formatAddress, parseAddress } from "../util/address.ts";
 import { randomHex, systemRandom } from "../util/random.ts";
 import { pause } from "../util/scope.ts";

@@ -1,7 +1,7 @@
 /** Checks for damaged data, for data of other versions, and for callers that violate the contract of `Storage`. */
 
 import { RaftError } from "../errors.ts";
-import { version } from "../util/version.ts";
+import { version } from "../util/environment.ts";
 
 /** Throws `RAFT_CORRUPT` if `condition` is false. Damaged data is never repaired or skipped. */
 export function verify(condition: boolean, message: string): asserts condition {

@@ -24,7 +24,7 @@ import { anyText, fields, pack, refined, unpackChecked } from "../codec/rules.ts
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Caller, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
 import { integer, optional } from "../util/check-options.ts";
-import { version as packageVersion } from "../util/version.ts";
+import { version as packageVersion } from "../util/environment.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { WIRE_VERSION } from "./messages.ts";

@@ -14,10 +14,9 @@ import {
   type Rules,
 } from "../util/check-options.ts";
 import { Scope } from "../util/scope.ts";
-import { chooseAddress } from "./choose-address.ts";
 import { abortWith, dial, rotated, type Dial } from "./dial.ts";
 import { greetAs } from "./handshake.ts";
-import { addressesOf, learn } from "./look-up.ts";
+import { addressesOf, chooseAddress, learn } from "./host-names.ts";
 import { credentialRules, Security, type Credentials } from "./authentication.ts";
 import type { Caller, ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { frameOf, type Frame } from "./frame.ts";

@@ -1,6 +1,7 @@
-/** Finds the secret or the token of a process that was given no credentials. */
+/** Reads the environment of a process: the version of this package, and the secret or the token if no credentials were given. */
 
 import { readFileSync } from "node:fs";
+import { createRequire } from "node:module";
 import { rejection } from "../errors.ts";
 
 interface Given {
@@ -33,4 +34,20 @@ export function secretInEnvironment(
 export function withEnvironment<Credentials extends Given>(given: Credentials): Credentials {
   const found = secretInEnvironment(given);
   return found === undefined ? given : { ...given, secret: found.secret };
+}
+
+let known: string | undefined;
+
+/** Returns the version in `package.json`, or "unknown" if a bundler has put this code into another package. */
+export function version(): string {
+  return (known ??= readVersion());
+}
+
+function readVersion(): string {
+  try {
+    const manifest: unknown = createRequire(import.meta.url)("quorate/package.json");
+    return (manifest as { readonly version: string }).version;
+  } catch {
+    return "unknown";
+  }
 }

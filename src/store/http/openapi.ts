@@ -1,6 +1,6 @@
 /** The OpenAPI document, which is made from the table of routes. */
 
-import { version } from "../../raft/util/version.ts";
+import { version } from "../../raft/util/environment.ts";
 import { FAILURE, STATUSES } from "./failures.ts";
 import { ROUTES } from "./routes.ts";
 import type { Route } from "./routes.ts";

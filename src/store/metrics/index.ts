@@ -2,7 +2,7 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { getHeapStatistics } from "node:v8";
-import { version } from "../../raft/util/version.ts";
+import { version } from "../../raft/util/environment.ts";
 import type { JobEvent } from "../client/jobs/attempt.ts";
 import type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
 import { misfits } from "../protocol/rows.ts";

@@ -8,7 +8,7 @@
 import * as otel from "@opentelemetry/api";
 import type { Attributes, Context, Span, SpanOptions } from "@opentelemetry/api";
 import { isObject } from "../../raft/util/check-options.ts";
-import { version } from "../../raft/util/version.ts";
+import { version } from "../../raft/util/environment.ts";
 import { partsOf } from "../client/client.ts";
 import type { Client } from "../client/client.ts";
 import { givenNameOf } from "../client/jobs/journal.ts";

@@ -2,7 +2,7 @@
 
 import { Command } from "commander";
 import type { CommanderError, CommandUnknownOpts } from "commander";
-import { version } from "../../raft/util/version.ts";
+import { version } from "../../raft/util/environment.ts";
 import { describeFailure, Exit, exitCodeOf, UsageError } from "./failures.ts";
 import { counted, printError } from "./terminal.ts";
 

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { RaftError } from "../../../src/raft/errors.ts";
-import { chooseAddress } from "../../../src/raft/transport/choose-address.ts";
+import { chooseAddress } from "../../../src/raft/transport/host-names.ts";
 import type { DialOptions } from "../../../src/raft/transport/dial.ts";
 import { pause } from "../../../src/raft/util/scope.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

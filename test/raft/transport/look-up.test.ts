@@ -8,7 +8,7 @@ import { RaftClient, TcpClientLink, withClients } from "../../../src/raft/client
 import { RaftNode, TcpTransport } from "../../../src/raft/index.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
-import { addressesOf } from "../../../src/raft/transport/look-up.ts";
+import { addressesOf } from "../../../src/raft/transport/host-names.ts";
 import { createSecret } from "../../../src/raft/transport/tokens.ts";
 import { freePorts } from "../../tools/cli/support.ts";
 

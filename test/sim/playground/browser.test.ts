@@ -16,7 +16,7 @@ import { begin } from "../../../sim/playground/script.ts";
 import { runProfile } from "../../../sim/simulator/profiles/run.ts";
 import type { Action } from "../../../sim/simulator/schedule/action.ts";
 import type { Schedule } from "../../../sim/simulator/schedule/schedule.ts";
-import { version } from "../../../src/raft/util/version.ts";
+import { version } from "../../../src/raft/util/environment.ts";
 import { CHROMIUM_OPTIONS } from "../../support/chromium.ts";
 import { brokenBy, drawn, hashIn, PAGE, pastOf, press, traceOf, visit } from "./support.ts";
 

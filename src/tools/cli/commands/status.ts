@@ -15,7 +15,7 @@ import type { Credentials } from "../../../raft/index.ts";
 import { PRIVATE_FILE } from "../../../raft/util/folders.ts";
 import { formatAddress, parseAddress } from "../../../raft/util/address.ts";
 import { sizeOf } from "../../../raft/util/check-options.ts";
-import { version } from "../../../raft/util/version.ts";
+import { version } from "../../../raft/util/environment.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import {
   asClient,

@@ -1,12 +1,66 @@
 /**
- * Connects a client to one of the addresses of a host name. A name is no list of instances: a stale record can lead to nothing, or to
+ * Looks up host names, and keeps working while the name server does not.
+ *
+ * A look-up cannot be cancelled, keeps the process alive, and occupies one of the few threads that all look-ups share. So each name has
+ * at most one in flight. An error never proves that a name is gone: some runtimes report a failing server as a missing name.
+ *
+ * A client connects to one of the addresses of a name. A name is no list of instances: a stale record can lead to nothing, or to
  * another cluster, which may even have the same secret.
  */
 
-import type { LookupAddress } from "node:dns";
+import { ADDRCONFIG, lookup, type LookupAddress } from "node:dns";
+import { promisify } from "node:util";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
+import type { Clock } from "../interfaces/clock.ts";
 import { onAbort, Scope } from "../util/scope.ts";
-import type { DialOptions } from "./dial.ts";
+
+/** Time in milliseconds for which a caller waits for new addresses if earlier ones are known. */
+const PATIENCE_MS = 50;
+
+/** Maximum number of names whose addresses are kept. */
+const MAX_NAMES = 1024;
+
+/** The last good addresses by name, from the oldest answer to the newest. */
+const known = new Map<string, LookupAddress[]>();
+const inFlight = new Map<string, Promise<LookupAddress[]>>();
+
+/**
+ * Resolves with all addresses of `host`. If the look-up fails or takes longer than `PATIENCE_MS`, these are the last good ones, and a late
+ * answer serves the next call. If the name never had addresses, this waits for the system's resolver, and rejects with its error.
+ */
+export function addressesOf(host: string, clock: Clock): Promise<LookupAddress[]> {
+  const fresh = inFlight.get(host) ?? lookUp(host).finally(() => inFlight.delete(host));
+  inFlight.set(host, fresh);
+  const last = known.get(host);
+  if (last === undefined) return fresh;
+  return new Promise((resolve) => {
+    const timer = clock.setTimer(PATIENCE_MS, () => resolve(last));
+    void fresh.then(resolve, () => resolve(last)).finally(() => timer.cancel());
+  });
+}
+
+/** Looks up `host` in the background, unless it already has addresses. */
+export function learn(host: string, clock: Clock): void {
+  if (!known.has(host)) addressesOf(host, clock).catch(() => undefined);
+}
+
+async function lookUp(host: string): Promise<LookupAddress[]> {
+  // The same as `net.connect`. Clients do not load `platform.ts`.
+  const hints = process.platform === "win32" ? 0 : ADDRCONFIG;
+  const found = await promisify(lookup)(host, { all: true, hints });
+  known.delete(host);
+  known.set(host, found);
+  const [oldest = ""] = known.keys();
+  if (known.size > MAX_NAMES) known.delete(oldest);
+  return found;
+}
+
+/** The part of `DialOptions` that the choice of an address needs. */
+interface ChoiceOptions {
+  readonly clock: Clock;
+  readonly controller: AbortController;
+  readonly onProgress?: () => void;
+}
 
 /** Waits are counted in steps of this many milliseconds, so that a pause of this process does not make an address look silent. */
 const STEP_MS = 50;
@@ -26,7 +80,7 @@ export async function chooseAddress<Accepted extends { readonly clusterUid: stri
   name: string,
   addresses: readonly LookupAddress[],
   knownUid: string,
-  { clock, controller: all, onProgress }: DialOptions,
+  { clock, controller: all, onProgress }: ChoiceOptions,
   open: (host: LookupAddress, controller: AbortController) => Promise<Accepted>,
 ): Promise<Accepted> {
   type Attempt = LookupAddress & {
