@@ -138,7 +138,7 @@ export type {
   JobWrite,
   MessageOptions,
   SendOptions,
-} from "./store/protocol/new-jobs.ts";
+} from "./store/protocol/job-arguments.ts";
 export { valueFromJson } from "./store/protocol/plain-data.ts";
 export { valueToJson } from "./store/protocol/values.ts";
 export type { StandardSchema } from "./store/protocol/schemas.ts";

@@ -45,7 +45,7 @@ import { Election } from "./election.ts";
 import type { ElectionOptions } from "./election.ts";
 import { CronJobs } from "./jobs/cron.ts";
 import type { CronHandler, CronOptions, CronTimes } from "./jobs/cron.ts";
-import { JobIds } from "../protocol/new-jobs.ts";
+import { JobIds } from "../protocol/job-arguments.ts";
 import type { AnySignals, Named, QueueDefinition } from "../protocol/define-queue.ts";
 import { Queue, Topic } from "./jobs/queue.ts";
 import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";

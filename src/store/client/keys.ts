@@ -28,8 +28,8 @@ import { copyOf, fromStored, isTextOrBytes, orInvalid, toStored } from "../proto
 import type { PlainValue, StoredValue } from "../protocol/values.ts";
 import { isRefusal, refusalError, withLifetime } from "./calls.ts";
 import type { Refusal } from "./calls.ts";
-import { jobOperation, jobRules, messageRules } from "../protocol/new-jobs.ts";
-import type { JobIds, JobWrite } from "../protocol/new-jobs.ts";
+import { jobOperation, jobRules, messageRules } from "../protocol/job-arguments.ts";
+import type { JobIds, JobWrite } from "../protocol/job-arguments.ts";
 import type { ReadRow } from "../protocol/rows.ts";
 
 /** Options for a single write. */

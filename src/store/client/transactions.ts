@@ -32,7 +32,7 @@ import {
   messageRules,
   nameOf,
   sendOperation,
-} from "../protocol/new-jobs.ts";
+} from "../protocol/job-arguments.ts";
 import type { Named, QueueOf } from "../protocol/define-queue.ts";
 import type {
   JobIds,
@@ -40,7 +40,7 @@ import type {
   MessageOptions,
   SendSignal,
   SendOptions,
-} from "../protocol/new-jobs.ts";
+} from "../protocol/job-arguments.ts";
 import { rawRow, storedOperation } from "./keys.ts";
 import type { Table, TableInTransaction, TableWrites } from "./table.ts";
 import { turnOf } from "./transaction-turns.ts";

@@ -5,7 +5,7 @@ import type { MessagePort } from "node:worker_threads";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { LevelHost } from "../../raft/tables/level-host.ts";
-import type { OwnReads } from "../client/own-reads.ts";
+import type { InProcessReads } from "../client/in-process-reads.ts";
 import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
 
 /** The member's side of the channel to the client in the same process. */
@@ -19,7 +19,7 @@ export interface OwnChannel {
 /** The client's side. */
 export interface OwnClient {
   /** Resolves when the client exists, which is after the first start. */
-  readonly reads: Promise<OwnReads>;
+  readonly reads: Promise<InProcessReads>;
   readonly logger: Logger;
   /** Whether the member has a thread of its own. */
   readonly thread: boolean;

@@ -6,7 +6,7 @@
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Client } from "../client/client.ts";
-import type { OwnReads } from "../client/own-reads.ts";
+import type { InProcessReads } from "../client/in-process-reads.ts";
 import type { Machine } from "../protocol/define-machine.ts";
 import { withOptions } from "../../raft/util/check-options.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
@@ -15,7 +15,7 @@ import type { Supervisor } from "./supervisor.ts";
 /** The client and its parts, as created by the first call of `embed`. */
 export interface Started<Db extends Client> {
   readonly db: Db;
-  readonly reads: OwnReads;
+  readonly reads: InProcessReads;
   readonly supervisor: Supervisor;
   readonly logger: Logger;
 }
@@ -54,7 +54,7 @@ export function reloading<Db extends Client>(
 class Reloader<Db extends Client> {
   readonly db: Db;
   closed: Promise<void> | undefined;
-  readonly #reads: OwnReads;
+  readonly #reads: InProcessReads;
   readonly #supervisor: Supervisor;
   readonly #logger: Logger;
   readonly #options: EmbedOptions;

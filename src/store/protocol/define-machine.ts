@@ -18,7 +18,7 @@ import type { Expiry } from "./keys.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "./ranges.ts";
 import { keyFrom, orInvalid, textUpTo } from "./values.ts";
 import type { QueueOf } from "./define-queue.ts";
-import type { JobOptions, MessageOptions, SendSignal } from "./new-jobs.ts";
+import type { JobOptions, MessageOptions, SendSignal } from "./job-arguments.ts";
 import type { Plain, PlainResult, Writable } from "./plain-types.ts";
 import { parserOf } from "./schemas.ts";
 import type { Parse, StandardSchema } from "./schemas.ts";

@@ -17,7 +17,7 @@ import type { CallOptions } from "../../raft/client/options.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
 import { twoPhaseChannel } from "../protocol/events.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import type { JobIds } from "../protocol/new-jobs.ts";
+import type { JobIds } from "../protocol/job-arguments.ts";
 import { callScope } from "../client/calls.ts";
 import type { ClientLeases } from "../client/leases.ts";
 import { CollectedWrites } from "../client/transactions.ts";

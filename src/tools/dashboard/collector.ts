@@ -9,7 +9,7 @@ import { STORE_NAME } from "../../index.ts";
 import { partsOf } from "../../store/client/client.ts";
 import { readLocks, readTwoPhase } from "./lists.ts";
 import { answerOf, checkOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";
-import type { DashboardState, LockList, Playground, TwoPhaseList } from "./state.ts";
+import type { DashboardState, LockList, Demo, TwoPhaseList } from "./state.ts";
 import { Load, Timeline, TIMELINE_MS } from "./timeline.ts";
 import { CAN_PAUSE } from "../../raft/util/platform.ts";
 
@@ -26,7 +26,7 @@ const OPEN_MS = 2500;
 
 export class Collector {
   readonly #client: Client;
-  readonly #playground: Playground | undefined;
+  readonly #demo: Demo | undefined;
   readonly #clock: Clock;
   readonly #endpoints: readonly string[];
   readonly #link: () => ClientLink;
@@ -47,11 +47,11 @@ export class Collector {
   #onFirstState: () => void = () => undefined;
   readonly #firstState = new Promise<void>((resolve) => (this.#onFirstState = resolve));
 
-  /** Starts to ask the members, with the endpoints and the credentials of the client. `playground` is only for a cluster on this machine. */
-  constructor(client: Client, playground?: Playground) {
+  /** Starts to ask the members, with the endpoints and the credentials of the client. `demo` is only for a cluster on this machine. */
+  constructor(client: Client, demo?: Demo) {
     const { clock, endpoints, link } = partsOf(client).calls.settings;
     this.#client = client;
-    this.#playground = playground;
+    this.#demo = demo;
     this.#clock = clock;
     this.#endpoints = endpoints;
     this.#link = () => borrowed(link);
@@ -90,16 +90,16 @@ export class Collector {
   }
 
   #publish(): void {
-    const [now, playground] = [this.#clock.now(), this.#playground];
+    const [now, demo] = [this.#clock.now(), this.#demo];
     const arePagesOpen = now - this.#askedAt < OPEN_MS;
-    if (arePagesOpen !== this.#werePagesOpen) playground?.onPages(arePagesOpen);
+    if (arePagesOpen !== this.#werePagesOpen) demo?.onPages(arePagesOpen);
     this.#werePagesOpen = arePagesOpen;
 
     this.#known = knownMembers(this.#probes, this.#known);
     this.#updateProbes();
     this.#stateMachine = stateMachineOf(this.#probes, this.#known) ?? this.#stateMachine;
     const name = this.#stateMachine;
-    const members = viewOf(this.#probes, this.#known, playground?.controls);
+    const members = viewOf(this.#probes, this.#known, demo?.controls);
     const isComplete = this.#probes.every(({ isNew, relay }) => !isNew || relay !== undefined);
     if (isComplete) this.#timeline.record(now, members);
     if (isComplete) this.#onFirstState();
@@ -116,7 +116,7 @@ export class Collector {
       locks: this.#locks,
       twoPhase: this.#twoPhase,
       canPause: CAN_PAUSE,
-      counter: playground?.counter,
+      counter: demo?.counter,
     };
   }
 

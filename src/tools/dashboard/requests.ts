@@ -8,7 +8,7 @@ import * as jobs from "./jobs.ts";
 import { CALL, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 import { MEMBER_ACTIONS } from "./state.ts";
-import type { DashboardState, Playground } from "./state.ts";
+import type { DashboardState, Demo } from "./state.ts";
 import { describeRollout } from "./rollout.ts";
 import * as tables from "./tables.ts";
 import { listCalls, listSizes } from "./usage.ts";
@@ -18,7 +18,7 @@ export interface Context extends PageSettings {
   /** Returns the state of the cluster, or `undefined` if the client is closed. */
   readonly state: () => Promise<DashboardState | undefined>;
   /** Controls the member processes. Only set for a cluster on this machine. */
-  readonly playground?: Playground | undefined;
+  readonly demo?: Demo | undefined;
 }
 
 export interface Answer {
@@ -49,7 +49,7 @@ const QUESTIONS: { readonly [Name in keyof Answers]: Route<Answers[Name]> } = {
 
 /** The handler of each change. A handler returns a sentence that describes its effect. */
 const CHANGES: Readonly<Record<Change, Route<string>>> = {
-  member: ["cluster", (_client, fields, { playground }) => actOnMember(fields, playground)],
+  member: ["cluster", (_client, fields, { demo }) => actOnMember(fields, demo)],
   pause: ["queues", (client, fields) => setPaused(client, fields, true)],
   resume: ["queues", (client, fields) => setPaused(client, fields, false)],
   "retry-dead": ["queues", jobs.retryDeadLetters],
@@ -138,9 +138,9 @@ async function stateOf(context: Context): Promise<DashboardState> {
   return state;
 }
 
-function actOnMember({ text }: Fields, playground: Playground | undefined): string {
+function actOnMember({ text }: Fields, demo: Demo | undefined): string {
   const action = MEMBER_ACTIONS.find((name) => name === text("action"));
-  if (action !== undefined && playground?.act(text("id"), action) === true) return "";
+  if (action !== undefined && demo?.act(text("id"), action) === true) return "";
   throw new Unchanged(`the state of ${text("id")} does not allow this`);
 }
 

@@ -18,7 +18,7 @@ import { hasOwnHost, limitToOneRequest, matcherOf } from "../../store/util/web.t
 import { VIEWS } from "./api.ts";
 import { Collector } from "./collector.ts";
 import { pageHandler, send } from "./handler.ts";
-import type { Playground } from "./state.ts";
+import type { Demo } from "./state.ts";
 
 export interface ServerOptions {
   /** Addresses of members. */
@@ -30,7 +30,7 @@ export interface ServerOptions {
   /** The port of the page, or 0 for a free one. */
   readonly port: number;
   /** Controls the member processes. Only set for a cluster on this machine. */
-  readonly playground?: Playground | undefined;
+  readonly demo?: Demo | undefined;
 }
 
 /** Maximum time in milliseconds for a connection to send a request with the token. */
@@ -57,12 +57,12 @@ export class Dashboard {
     return page;
   }
 
-  private constructor({ allowsChanges, credentials, endpoints, playground }: ServerOptions) {
+  private constructor({ allowsChanges, credentials, endpoints, demo }: ServerOptions) {
     const client = connect({ endpoints, ...credentials });
     // It starts at once, so that the first page already shows the last minutes.
-    const collector = new Collector(client, playground);
+    const collector = new Collector(client, demo);
     const state = () => collector.state();
-    const handle = pageHandler({ client, allowsChanges, views: VIEWS, state, playground });
+    const handle = pageHandler({ client, allowsChanges, views: VIEWS, state, demo });
     const size = connectionLimits().web;
     const strangers = new WaitingRoom({ clock: systemClock, size, timeoutMs: STRANGER_TIMEOUT_MS });
     const admitted = new WeakSet<Socket>();

@@ -171,7 +171,7 @@ export const MEMBER_ACTIONS = [
 
 export type MemberAction = (typeof MEMBER_ACTIONS)[number];
 
-export interface Playground {
+export interface Demo {
   /** The state of each process, by the id of the member. */
   readonly controls: ReadonlyMap<string, Control>;
   /** The state of the counter, or `undefined` until the first increment. */

@@ -83,10 +83,9 @@ test("a click kills the leader, another member leads, and the counter goes on; k
     .waitFor();
   expect(await page.locator("#verdict").innerText()).toMatch("No acknowledged write is missing.");
 
-  await page.locator("#locks", { hasText: "playground/dispatcher" }).waitFor();
+  await page.locator("#locks", { hasText: "demo/dispatcher" }).waitFor();
   await page.getByRole("link", { name: "Queues" }).click();
-  for (const name of ["playground-mails", "playground-orders"])
-    await page.getByText(name).waitFor();
+  for (const name of ["demo-mails", "demo-orders"]) await page.getByText(name).waitFor();
   await page.getByRole("link", { name: "Cluster" }).click();
 
   // The page notices that the dashboard has stopped, and that it is back.

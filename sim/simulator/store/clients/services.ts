@@ -12,7 +12,7 @@ import { CallerQueries } from "../../../../src/store/member/machines/caller-quer
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
-import { OwnReads } from "../../../../src/store/client/own-reads.ts";
+import { InProcessReads } from "../../../../src/store/client/in-process-reads.ts";
 import { serveOwnClient } from "../../../../src/store/member/own-client.ts";
 import { Board } from "../../../../src/store/protocol/shared-memory.ts";
 import type { OwnAnswers, OwnRequest, Port } from "../../../../src/store/protocol/shared-memory.ts";
@@ -57,7 +57,7 @@ interface Service {
   readonly actor: Actor;
   readonly clock: SimClock;
   readonly kv: Client;
-  readonly reads: OwnReads;
+  readonly reads: InProcessReads;
   detach: (() => void) | undefined;
   /** It reads nothing before this time in microseconds, so that its member gives up the lease. */
   restsUntilUs: number;
@@ -127,7 +127,7 @@ export class Services {
     };
     const kv = clientOf(calls, this.#world.limits);
     checkErrors(kv, this.#world);
-    const reads = new OwnReads(kv);
+    const reads = new InProcessReads(kv);
     const service = { slot, actor, clock, kv, reads, detach: undefined, restsUntilUs: 0 };
     this.#services.set(slot, service);
     const next = (): void => {

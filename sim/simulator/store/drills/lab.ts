@@ -4,7 +4,7 @@ import { Calls } from "../../../../src/raft/client/calls.ts";
 import { MemberClient } from "../../../../src/raft/client/member-client.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
-import { OwnReads } from "../../../../src/store/client/own-reads.ts";
+import { InProcessReads } from "../../../../src/store/client/in-process-reads.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { SimProcess } from "../../cluster/process.ts";
@@ -111,7 +111,7 @@ export class Lab {
     const client = await this.client(member, consistency);
     await client.db.status();
     if (incarnation === undefined || node === undefined) return client;
-    const service = { actor: client.actor, kv: client.db, reads: new OwnReads(client.db) };
+    const service = { actor: client.actor, kv: client.db, reads: new InProcessReads(client.db) };
     attach(this.simulation.scheduler, service, { ...incarnation, node }, 512);
     return client;
   }

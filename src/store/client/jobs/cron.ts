@@ -19,7 +19,7 @@ import type { ClientLeases } from "../leases.ts";
 import { listSchedules } from "../lists.ts";
 import type { JobWrites } from "./job-writes.ts";
 import type { Job } from "./attempt.ts";
-import type { JobIds } from "../../protocol/new-jobs.ts";
+import type { JobIds } from "../../protocol/job-arguments.ts";
 import { Queue, queueRules, workRules } from "./queue.ts";
 import type { QueueOptions, WorkOptions } from "./queue.ts";
 import { checkName, checkZoneOfInterval, scheduleRules, setSchedule } from "./schedules.ts";

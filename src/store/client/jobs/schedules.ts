@@ -15,7 +15,7 @@ import type { PlainValue } from "../../protocol/values.ts";
 import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";
 import type { SetScheduleCommand } from "../../protocol/schedules.ts";
 import type { StoreCalls } from "../calls.ts";
-import { dataFor, nameOf } from "../../protocol/new-jobs.ts";
+import { dataFor, nameOf } from "../../protocol/job-arguments.ts";
 import type { Named, QueueOf } from "../../protocol/define-queue.ts";
 
 /**

@@ -6,8 +6,8 @@ import { attempt as orUndefined, errorWith, fieldsOf } from "../../protocol/erro
 import { retryDelay } from "../../protocol/job-operations.ts";
 import { MAX_ERROR_TEXT, MAX_RESULT_BYTES } from "../../protocol/journals.ts";
 import type { NewEntry } from "../../protocol/journals.ts";
-import { jsonFrom } from "../../protocol/new-jobs.ts";
-import type { JobOptions } from "../../protocol/new-jobs.ts";
+import { jsonFrom } from "../../protocol/job-arguments.ts";
+import type { JobOptions } from "../../protocol/job-arguments.ts";
 import { fromStored } from "../../protocol/values.ts";
 import {
   ABORTED_MS,

@@ -3,8 +3,8 @@
 import * as fc from "fast-check";
 import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
-import { JobIds, jobOperation, jsonFrom } from "../../../../src/store/protocol/new-jobs.ts";
-import type { EnqueueWrite } from "../../../../src/store/protocol/new-jobs.ts";
+import { JobIds, jobOperation, jsonFrom } from "../../../../src/store/protocol/job-arguments.ts";
+import type { EnqueueWrite } from "../../../../src/store/protocol/job-arguments.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";

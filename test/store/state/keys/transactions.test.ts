@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { StoreResult } from "../../../../src/store/protocol/commands.ts";
-import { JobIds } from "../../../../src/store/protocol/new-jobs.ts";
+import { JobIds } from "../../../../src/store/protocol/job-arguments.ts";
 import { transactionCommand } from "../../../../src/store/client/keys.ts";
 import type { Transaction } from "../../../../src/store/client/keys.ts";
 import { outcome, setUp } from "../../support/client.ts";

@@ -5,7 +5,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { randomCommand } from "../../../sim/simulator/store/clients/random-command.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
 import type { ClientOptions } from "../../../src/store/client/client.ts";
-import { OwnReads } from "../../../src/store/client/own-reads.ts";
+import { InProcessReads } from "../../../src/store/client/in-process-reads.ts";
 import type { StoreOptions } from "../../../src/store/member/kv-store.ts";
 import { serveOwnClient } from "../../../src/store/member/own-client.ts";
 import { Board, BOARD_BYTES, MAX_OWN_LENGTH } from "../../../src/store/protocol/shared-memory.ts";
@@ -75,7 +75,7 @@ async function setUp(
   const leader = await cluster.leader();
   const { id } = cluster.followersOf(leader)[0] ?? leader;
   const [db, writer] = [world.client(leader.id, options), world.client(leader.id)];
-  const reads = new OwnReads(db);
+  const reads = new InProcessReads(db);
   const sent = { messages: 0, largest: 0, isHeld: false };
   const listeners: ((message: never) => void)[] = [];
   const portOf = <Sent, Received>(end: number): Port<Sent, Received> => ({

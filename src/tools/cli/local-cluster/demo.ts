@@ -1,7 +1,7 @@
 /** Lets the page of `quorate start` kill, pause, cut off and restart the members, and gives it something to show. */
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { Control, CounterState, MemberAction, Playground } from "../../dashboard/state.ts";
+import type { Control, CounterState, MemberAction, Demo } from "../../dashboard/state.ts";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
 import { connect, defineQueue, workflow } from "../../../index.ts";
@@ -18,10 +18,10 @@ const NEXT: Readonly<Record<Control, Partial<Record<MemberAction, Control>>>> = 
   ended: {},
 };
 
-export class LocalPlayground implements Playground {
+export class LocalDemo implements Demo {
   readonly #cluster: LocalCluster;
   readonly #controls: Map<string, Control>;
-  readonly #counter: PlaygroundCounter;
+  readonly #counter: DemoCounter;
   /** The functions that resolve the pending calls of `started`, by member id. */
   readonly #starts = new Map<string, () => void>();
   #shop: Client | undefined;
@@ -30,7 +30,7 @@ export class LocalPlayground implements Playground {
   constructor(cluster: LocalCluster) {
     this.#cluster = cluster;
     this.#controls = new Map(cluster.ids.map((id) => [id, "running"]));
-    this.#counter = new PlaygroundCounter(cluster.endpoints);
+    this.#counter = new DemoCounter(cluster.endpoints);
   }
 
   get controls(): ReadonlyMap<string, Control> {
@@ -109,8 +109,8 @@ const ORDER_INTERVAL_MS = 10_000;
 /** Runs a workflow, a job and a lock until the returned client is closed. An order waits a minute for a signal from the page. */
 function openShop(endpoints: readonly string[]): Client {
   const db = connect({ endpoints });
-  const orders = db.queue(defineQueue<string, string, { approved: unknown }>("playground-orders"));
-  const mails = db.queue(defineQueue<string>("playground-mails"));
+  const orders = db.queue(defineQueue<string, string, { approved: unknown }>("demo-orders"));
+  const mails = db.queue(defineQueue<string>("demo-mails"));
   const order = workflow<string, string, { approved: unknown }>(async (item, flow) => {
     await flow.step("reserve", () => `one ${item}`);
     const approval = await flow.receive("approved", { timeoutMs: 60_000 });
@@ -120,7 +120,7 @@ function openShop(endpoints: readonly string[]): Client {
   const dispatch = async (): Promise<void> => {
     for (;;) {
       const failure = await db
-        .lock("playground/dispatcher")
+        .lock("demo/dispatcher")
         .run(async ({ signal }) => {
           await Promise.all([orders.enqueue("book"), mails.enqueue("Thank you for your order.")]);
           await delay(ORDER_INTERVAL_MS, undefined, { signal });
@@ -139,7 +139,7 @@ function openShop(endpoints: readonly string[]): Client {
 // Increments a counter while a page of `quorate start` is open, and compares each result with the acknowledged increments before it. So it
 // notices a write that was lost or applied twice, whatever the user does to the members.
 
-const KEY = "playground/counter";
+const KEY = "demo/counter";
 
 /** Pause in milliseconds between two increments. Each increment causes a disk write on every member. */
 const INTERVAL_MS = 50;
@@ -147,7 +147,7 @@ const INTERVAL_MS = 50;
 /** Timeout of one increment. It is long because the user may keep a majority of the members down for a long time. */
 const TIMEOUT_MS = 24 * 60 * 60_000;
 
-export class PlaygroundCounter {
+export class DemoCounter {
   readonly #client: Client;
   readonly #closing = new AbortController();
   #isRunning = false;

@@ -3,18 +3,18 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { Client } from "../../../src/store/client/client.ts";
 import { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
-import { LocalPlayground } from "../../../src/tools/cli/local-cluster/playground.ts";
+import { LocalDemo } from "../../../src/tools/cli/local-cluster/demo.ts";
 
 test("a page that is opened while the members stop starts no work", async () => {
   const cluster = new LocalCluster({ folder: "unused", basePort: 1 });
-  const playground = new LocalPlayground(cluster);
+  const demo = new LocalDemo(cluster);
   const calls = [vi.spyOn(Client.prototype, "increment"), vi.spyOn(Client.prototype, "lock")];
   onTestFinished(() => void vi.restoreAllMocks());
-  await playground.close();
+  await demo.close();
 
-  playground.onPages(true);
+  demo.onPages(true);
   // A counter with a closed client would block the event loop forever.
-  await playground.close();
+  await demo.close();
 
   expect(calls.map(({ mock }) => mock.results.length)).toEqual([0, 0]);
 });

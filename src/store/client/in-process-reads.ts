@@ -61,7 +61,7 @@ const NO_OPTIONS: ReadOptions = {};
 /** The result of running a query in this thread: its outcome, a key that it lacks, or `undefined` if a member must run it. */
 type Run = OwnOutcome | string | undefined;
 
-export class OwnReads implements Shortcuts {
+export class InProcessReads implements Shortcuts {
   /** Whether queries may run in this thread, with the code that the caller has. */
   runsQueries = true;
   readonly #calls: Calls;
