@@ -21,6 +21,7 @@ import {
 import type { Rules } from "../util/check-options.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
+import { backoffMs } from "../util/promises.ts";
 
 /** Options for `RaftClient.connect`, and for other clients. */
 export interface RaftClientOptions {
@@ -222,12 +223,9 @@ const FULL_FACTOR = 10;
 
 /**
  * Returns the time to wait before a retry, in milliseconds. `waits` is the number of earlier waits since the last success.
- * The times grow exponentially and are partly random, so that clients which failed at the same time do not retry at the
- * same time. `isFull` says that a member had no room for the client.
+ * `isFull` says that a member had no room for the client.
  */
 export function retryDelay(waits: number, settings: ClientSettings, isFull = false): number {
-  const { retryBaseMs, random } = settings;
-  const retryMaxMs = settings.retryMaxMs * (isFull ? FULL_FACTOR : 1);
-  const longest = Math.min(retryMaxMs, retryBaseMs * 2 ** Math.min(waits, 30));
-  return (longest * (1 + random())) / 2;
+  const { retryBaseMs, retryMaxMs, random } = settings;
+  return backoffMs(retryBaseMs, retryMaxMs * (isFull ? FULL_FACTOR : 1), waits, random());
 }

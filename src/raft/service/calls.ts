@@ -19,7 +19,7 @@ import type { Machine } from "../json/machine.ts";
 import { fromText, toText } from "../json/values.ts";
 import type { RaftNode } from "../node/node.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
-import { orReject } from "../util/promises.ts";
+import { orReject, retry } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";
 
@@ -98,21 +98,14 @@ export class MemberCalls {
     const { node } = this;
     const scope = new Scope(this.calls.settings.clock, signal);
     if (timeoutMs !== undefined) scope.endAfter(timeoutMs);
-    const attempt = async (): Promise<Value> => {
-      for (; ; await scope.sleep(RETRY_MS)) {
-        try {
-          return await call(scope.signal);
-        } catch (error) {
-          if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
-            continue;
-          if (!scope.hasEnded || signal?.aborted === true) throw error;
-          const { waitingFor = "it may not have caught up with a leader" } = node.status();
-          const text = `${node.id} has waited for ${timeoutMs} ms: ${waitingFor}`;
-          throw rejection("RAFT_TIMEOUT", text);
-        }
-      }
+    const onFailure = (error: unknown): Promise<void> => {
+      if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
+        return scope.sleep(RETRY_MS);
+      if (!scope.hasEnded || signal?.aborted === true) throw error;
+      const { waitingFor = "it may not have caught up with a leader" } = node.status();
+      throw rejection("RAFT_TIMEOUT", `${node.id} has waited for ${timeoutMs} ms: ${waitingFor}`);
     };
-    return attempt().finally(() => scope.dispose());
+    return retry(() => call(scope.signal), onFailure).finally(() => scope.dispose());
   }
 }
 

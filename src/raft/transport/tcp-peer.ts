@@ -15,6 +15,7 @@ import { dial } from "./dial.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { greetAsPeer, type PeerResult } from "./handshake.ts";
 import { PeerLink, type TcpContext } from "./peer-link.ts";
+import { backoffMs } from "../util/promises.ts";
 
 /** Delay before the second round of attempts to connect, in milliseconds. The first round is immediate. */
 const MIN_DELAY_MS = 20;
@@ -197,13 +198,9 @@ export class TcpPeer {
 
   #retryLater(): void {
     if (this.#closed) return;
-    const { clock, random } = this.#context;
-    const maxDelayMs = Math.min(
-      longestPauseOf(this.#context.address),
-      MIN_DELAY_MS * 2 ** this.#rounds,
-    );
-    this.#rounds += 1;
-    this.#retry = clock.setTimer(maxDelayMs * (0.5 + random() / 2), () => void this.#connect());
+    const { address, clock, random } = this.#context;
+    const delayMs = backoffMs(MIN_DELAY_MS, longestPauseOf(address), this.#rounds++, random());
+    this.#retry = clock.setTimer(delayMs, () => void this.#connect());
   }
 
   /** Logs a connection problem unless it repeats the previous problem. Returns whether it was logged. */

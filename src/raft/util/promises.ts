@@ -1,4 +1,4 @@
-/** Helpers for promises. */
+/** Helpers for promises and retries. */
 
 import { isError } from "../errors.ts";
 
@@ -71,4 +71,28 @@ export function itemsOf<Item>(
     [Symbol.asyncIterator]: () => iterator,
   };
   return iterator;
+}
+
+/** Repeats `attempt` until it resolves. After each error, `onFailure` pauses, or throws to give up. `failures` starts at 1. */
+export async function retry<Value>(
+  attempt: () => Promise<Value>,
+  onFailure: (error: unknown, failures: number) => Promise<void>,
+): Promise<Value> {
+  for (let failures = 1; ; failures += 1) {
+    try {
+      return await attempt();
+    } catch (error) {
+      await onFailure(error, failures);
+    }
+  }
+}
+
+/**
+ * Returns the pause in milliseconds before a retry, after `waits` earlier pauses. It doubles each time, up to `maxMs`. `jitter` is from 0 to
+ * below 1, and chooses between half of the pause and all of it, so that callers which failed together do not retry together. The replicated
+ * state of the store depends on the exact result.
+ */
+export function backoffMs(baseMs: number, maxMs: number, waits: number, jitter: number): number {
+  const half = Math.min(maxMs, baseMs * 2 ** Math.min(waits, 64)) / 2;
+  return half + half * jitter;
 }

@@ -16,6 +16,7 @@ import type { CommandIn } from "./declarations.ts";
 import { MAX_KEY_TTL_MS } from "./keys.ts";
 import type { Bare, Existing, OperationResult, Taken } from "./results.ts";
 import { isKey, isWellFormed, MAX_KEY_LENGTH } from "./values.ts";
+import { backoffMs } from "../../raft/util/promises.ts";
 
 /** Maximum size of the data of a job in bytes, as JSON text in UTF-8. A signal has the same limit. */
 export const MAX_DATA_BYTES = 16_384;
@@ -230,8 +231,5 @@ export function retryDelay(
   attempt: number,
   seed: string,
 ): number {
-  let backoff = baseMs;
-  for (let failed = 1; failed < attempt && backoff < maxMs; failed += 1) backoff *= 2;
-  const half = Math.min(backoff, maxMs) / 2;
-  return Math.ceil(half + (half * crc32(seed)) / 2 ** 32);
+  return Math.ceil(backoffMs(baseMs, maxMs, Math.max(0, attempt - 1), crc32(seed) / 2 ** 32));
 }

@@ -7,6 +7,7 @@ import { hasMethods, isObject, throwIfInvalid } from "../../raft/util/check-opti
 import { onAbort, pause, Scope } from "../../raft/util/scope.ts";
 import { Guard } from "./postgres-guard.ts";
 import type { TwoPhaseSource } from "./source.ts";
+import { retry } from "../../raft/util/promises.ts";
 
 /** The methods of a `pg` `PoolClient` that `postgresSource` uses. */
 export interface PostgresConnection {
@@ -188,21 +189,16 @@ async function listPrepared(db: PostgresConnection): Promise<readonly Prepared[]
 async function finish(db: PostgresConnection, verb: Verb, id: string): Promise<void> {
   const failures: unknown[] = [];
   for (const { gid } of (await listPrepared(db)).filter((each) => each.id === id)) {
-    for (let attempt = 1; ; attempt += 1) {
-      try {
-        await db.query(`${verb} PREPARED ${literal(gid)}`);
-      } catch (error) {
-        const code = fieldOf(error, "code");
-        // The transaction "is busy" while another process ends it.
-        if (code === OBJECT_IN_WRONG_STATE && attempt < BUSY_ATTEMPTS) {
-          await pause(systemClock, 2 ** attempt);
-          continue;
-        }
-        // The next transaction may belong to another user, and succeed.
-        if (code !== UNDEFINED_OBJECT) failures.push(error);
-      }
-      break;
-    }
+    const query = () => db.query(`${verb} PREPARED ${literal(gid)}`);
+    await retry(query, (error, attempts) => {
+      // The transaction "is busy" while another process ends it.
+      const isBusy = fieldOf(error, "code") === OBJECT_IN_WRONG_STATE;
+      if (!isBusy || attempts >= BUSY_ATTEMPTS) throw error;
+      return pause(systemClock, 2 ** attempts);
+    }).catch((error: unknown) => {
+      // The next transaction may belong to another user, and succeed.
+      if (fieldOf(error, "code") !== UNDEFINED_OBJECT) failures.push(error);
+    });
   }
   if (failures.length > 0) throw failures[0];
 }

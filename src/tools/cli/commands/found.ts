@@ -36,6 +36,7 @@ import type { ClientFlags } from "../arguments.ts";
 import { withBackup, withProgress } from "../backups.ts";
 import { UsageError } from "../failures.ts";
 import { counted, print, printError, tableWithHeadings, withSignsOfLife } from "../terminal.ts";
+import { retry } from "../../../raft/util/promises.ts";
 
 /** Maximum time for the instances to start, and for each answer, unless `--timeout` is given. */
 const FOUND_TIMEOUT_MS = 60_000;
@@ -198,24 +199,19 @@ async function writeFolder(
 }
 
 /** Repeats an attempt that has changed nothing because instances are missing, and prints each new reason. */
-async function whenStarted<Value>(
-  attempt: () => Promise<Value>,
-  timeoutMs: number,
-): Promise<Value> {
+function whenStarted<Value>(attempt: () => Promise<Value>, timeoutMs: number): Promise<Value> {
   const deadline = systemClock.now() + timeoutMs;
-  for (const printed = new Set<string>(); ; await pause(systemClock, RETRY_MS)) {
-    try {
-      return await attempt();
-    } catch (error) {
-      const isEarly =
-        isRaftError(error, "RAFT_CONNECTION_LOST") || isRaftError(error, "RAFT_CHANGE_UNSAFE");
-      const leftMs = deadline - systemClock.now();
-      if (!isEarly || error.outcome === "unknown" || leftMs < RETRY_MS) throw error;
-      if (!printed.has(error.message))
-        printError(
-          `Waiting for the instances, for up to ${Math.ceil(leftMs / 1000)} s: ${error.message}`,
-        );
-      printed.add(error.message);
-    }
-  }
+  const printed = new Set<string>();
+  return retry(attempt, (error) => {
+    const isEarly =
+      isRaftError(error, "RAFT_CONNECTION_LOST") || isRaftError(error, "RAFT_CHANGE_UNSAFE");
+    const leftMs = deadline - systemClock.now();
+    if (!isEarly || error.outcome === "unknown" || leftMs < RETRY_MS) throw error;
+    if (!printed.has(error.message))
+      printError(
+        `Waiting for the instances, for up to ${Math.ceil(leftMs / 1000)} s: ${error.message}`,
+      );
+    printed.add(error.message);
+    return pause(systemClock, RETRY_MS);
+  });
 }
