@@ -5,7 +5,7 @@ import type { ChildProcess, SpawnOptions } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { createInterface } from "node:readline";
 import { programPath } from "./files.ts";
-import type { FromChild, Job, LoadResult, ProbeJob, WatchJob } from "./load/job.ts";
+import type { FromChild, Job, LoadResult, ProbeJob } from "./load/job.ts";
 import type { Access } from "./quorate/access.ts";
 
 interface ChildEvents {
@@ -49,8 +49,6 @@ export class Child extends EventEmitter<ChildEvents> {
   readonly #name: string;
   /** Whether this member leads, according to its last message. */
   isLeader = false;
-  /** Time that a member took to open its log. */
-  openMs = 0;
   #appliedMs: number | undefined;
   #errorOutput = "";
 
@@ -68,7 +66,8 @@ export class Child extends EventEmitter<ChildEvents> {
       // `quorate node` also prints text.
       if (!line.startsWith("{")) return;
       const message = JSON.parse(line) as FromChild;
-      this.#heard(message);
+      if (message.type === "role") this.isLeader = message.role === "leader";
+      if (message.type === "applied") this.#appliedMs = message.afterMs;
       this.emit("message", message);
     });
   }
@@ -103,7 +102,7 @@ export class Child extends EventEmitter<ChildEvents> {
 
   /** Runs a job. Calls `onMoment` when the measured time begins and ends. */
   async run(
-    job: Job | WatchJob | ProbeJob,
+    job: Job | ProbeJob,
     onMoment: (moment: "begin" | "end") => void = () => undefined,
   ): Promise<LoadResult> {
     const watch = ({ type }: FromChild): void => {
@@ -162,12 +161,6 @@ export class Child extends EventEmitter<ChildEvents> {
     const exit = once(this.#process, "exit");
     this.#process.stdin?.end();
     await exit;
-  }
-
-  #heard(message: FromChild): void {
-    if (message.type === "role") this.isLeader = message.role === "leader";
-    if (message.type === "ready") this.openMs = message.openMs ?? 0;
-    if (message.type === "applied") this.#appliedMs = message.afterMs;
   }
 
   #failure(what: string): Error {

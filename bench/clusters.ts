@@ -1,6 +1,5 @@
 /** Starts and stops the clusters of a run: those of quorate, and those that it is compared with. */
 
-import { BareSystem } from "./bare/cluster.ts";
 import { findPostgres } from "./dbos/postgres.ts";
 import { EtcdSystem } from "./etcd/cluster.ts";
 import type { EtcdTools } from "./etcd/cluster.ts";
@@ -9,6 +8,7 @@ import type { Library } from "./libraries.ts";
 import { THIS_BUILD } from "./quorate/build.ts";
 import type { Build } from "./quorate/build.ts";
 import { QuorateSystem } from "./quorate/cluster.ts";
+import { EmbeddedSystem } from "./quorate/embedded-cluster.ts";
 import { RedisSystem } from "./redis/server.ts";
 import type { System } from "./system.ts";
 
@@ -17,7 +17,6 @@ export interface Compared {
   readonly otherBuild: Build | undefined;
   readonly etcd: EtcdTools | undefined;
   readonly hasRedis: boolean;
-  readonly hasBareLine: boolean;
 }
 
 /** The place of the members. By default, they run on this machine and reach each other directly. */
@@ -48,24 +47,22 @@ export class Clusters {
     this.builds = other === undefined ? [THIS_BUILD] : [THIS_BUILD, other, other, THIS_BUILD];
   }
 
-  /** Returns three members of each build. Like the three methods below, it starts them only once, so that sections share the warm-up. */
+  /** Returns three members of each build. Like the two methods below, it starts them only once, so that sections share the warm-up. */
   quorate(): Promise<readonly QuorateSystem[]> {
-    return this.#share("quorate", () => this.quorateOf(3));
+    const { rttMs } = this.placement;
+    const start = (build: Build) => QuorateSystem.start(build, 3, rttMs);
+    return this.#share("quorate", () => this.ofEachBuild(start));
   }
 
   etcd(): Promise<readonly EtcdSystem[]> {
     const { etcd } = this.compared;
     return this.#share("etcd", () =>
-      this.add(etcd && EtcdSystem.start(etcd, 3, this.placement.rttMs)),
+      this.add(etcd && EtcdSystem.start(etcd, this.placement.rttMs)),
     );
   }
 
   redis(): Promise<readonly RedisSystem[]> {
     return this.#share("Redis", () => this.add(this.compared.hasRedis && RedisSystem.start()));
-  }
-
-  bareLine(form: "tcp" | "embedded"): Promise<readonly System[]> {
-    return this.#share(form, () => this.add(this.compared.hasBareLine && BareSystem.start(form)));
   }
 
   /** Returns the cluster of `--endpoints`, or else the same as `quorate`. For sections that only write and read keys. */
@@ -75,10 +72,9 @@ export class Clusters {
     return this.#share("running", () => this.add(Promise.resolve(running)));
   }
 
-  /** Starts a new cluster of each build. */
-  quorateOf(size: number): Promise<QuorateSystem[]> {
-    const { rttMs } = this.placement;
-    return this.ofEachBuild((build) => QuorateSystem.start(build, size, { rttMs }));
+  /** Starts three new services of each build, which call `embed`. */
+  services(): Promise<EmbeddedSystem[]> {
+    return this.ofEachBuild((build) => EmbeddedSystem.start(build, 3));
   }
 
   /** Returns whether these libraries are installed. Otherwise adds a hint, in which `purpose` follows "To". */

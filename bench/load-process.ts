@@ -1,18 +1,13 @@
-/**
- * A process that sends load over TCP: `load-process.js bare|dbos|redis ENDPOINT`, `load-process.js http quorate|etcd PORT` or
- * `load-process.js quorate` with an `Access`.
- */
+/** A process that sends load over TCP: `load-process.js dbos|redis ENDPOINT`, or `load-process.js quorate` with an `Access`. */
 
-import { BareTarget } from "./bare/target.ts";
 import { dbosTarget } from "./dbos/target.ts";
-import { HttpTarget } from "./http/target.ts";
 import { clientsFor, givenAccess } from "./quorate/access.ts";
 import { QuorateTarget } from "./quorate/target.ts";
 import { RedisTarget } from "./redis/target.ts";
 import { runLoad, serveJobs, tellParent } from "./load/serve-jobs.ts";
 import type { Target } from "./load/target.ts";
 
-const [kind, ...args] = process.argv.slice(2);
+const [kind, endpoint = ""] = process.argv.slice(2);
 const target = await targetOf();
 serveJobs(
   (job) => runLoad(target, job),
@@ -21,11 +16,8 @@ serveJobs(
 tellParent({ type: "ready" });
 
 async function targetOf(): Promise<Target> {
-  const [first = ""] = args;
-  if (kind === "bare") return new BareTarget(first);
-  if (kind === "dbos") return dbosTarget(first);
-  if (kind === "http") return new HttpTarget(first, Number(args[1]));
-  if (kind === "redis") return new RedisTarget(first);
+  if (kind === "dbos") return dbosTarget(endpoint);
+  if (kind === "redis") return new RedisTarget(endpoint);
   const access = givenAccess();
   return new QuorateTarget(await clientsFor(access), access.prefix);
 }

@@ -1,18 +1,15 @@
-/** A relay on loopback that delays all bytes in both directions, and measures their rate. */
+/** A relay on loopback that delays all bytes in both directions. */
 
 import { once } from "node:events";
 import { connect, createServer } from "node:net";
 import type { AddressInfo, Socket } from "node:net";
-
-/** Less than a chunk of a snapshot, and more than the other messages of an idle member. */
-const BULK_BYTES = 16 * 1024;
 
 /** The addresses of a member. */
 export interface Place {
   readonly listen: string;
   /** The address for the other members: that of `line`, if there is one. */
   readonly address: string;
-  readonly line?: LongLine;
+  readonly line?: Disposable;
 }
 
 /** Returns the place of a member that listens on `port`. With `rttMs`, it is behind a new line, which the caller must dispose of. */
@@ -23,20 +20,13 @@ export async function placeAt(port: number, rttMs: number | undefined): Promise<
   return { listen, address: await line.leadTo(port), line };
 }
 
-export class LongLine implements Disposable {
+class LongLine implements Disposable {
   readonly #roundTripMs: number;
   // A cluster that has failed to start must not keep the benchmark running.
   readonly #server = createServer().unref();
-  #bulk = { bytes: 0, firstAt: Infinity, lastAt: 0 };
 
   constructor(roundTripMs: number) {
     this.#roundTripMs = roundTripMs;
-  }
-
-  /** The rate from the arrival of the first large piece of data until the delivery of the last one. */
-  get megabytesPerSecond(): number {
-    const { bytes, firstAt, lastAt } = this.#bulk;
-    return bytes / 1000 / (lastAt - firstAt);
   }
 
   /** Passes connections on to a port of this machine. Resolves with the address of the relay. */
@@ -62,13 +52,6 @@ export class LongLine implements Disposable {
       void (delayMs === 0 ? action() : setTimeout(action, delayMs));
     from.setNoDelay(true).on("error", () => undefined);
     from.on("close", () => later(() => to.destroy()));
-    from.on("data", (data) => {
-      later(() => to.write(data));
-      if (data.length < BULK_BYTES) return;
-      const now = performance.now();
-      const { bytes, firstAt } = this.#bulk;
-      const lastAt = now + delayMs;
-      this.#bulk = { bytes: bytes + data.length, firstAt: Math.min(firstAt, now), lastAt };
-    });
+    from.on("data", (data) => later(() => to.write(data)));
   }
 }

@@ -35,7 +35,6 @@ const NO_OTHERS: Compared = {
   otherBuild: undefined,
   etcd: undefined,
   hasRedis: false,
-  hasBareLine: false,
 };
 
 let running: RunningCluster | undefined;
@@ -164,11 +163,11 @@ async function findBuild(build: Build): Promise<Found> {
   };
 }
 
-async function findOthers({ isSummary, rttMs, plan }: Options): Promise<Found> {
+async function findOthers({ rttMs, plan }: Options): Promise<Found> {
   const quorate = await describeBuild(THIS_BUILD);
   if (running !== undefined || plan.machine !== undefined)
     return { compared: NO_OTHERS, versions: { quorate }, absent: [] };
-  // Redis has no replica, and the bare line has no relay.
+  // Redis has no replica.
   const isDirect = rttMs === undefined;
   progress.step(isDirect ? "looking for etcd and Redis" : "looking for etcd");
   const [etcd, redis] = await Promise.all([prepareEtcd(), isDirect ? prepareRedis() : undefined]);
@@ -177,7 +176,6 @@ async function findOthers({ isSummary, rttMs, plan }: Options): Promise<Found> {
       otherBuild: undefined,
       etcd: typeof etcd === "string" ? undefined : etcd,
       hasRedis: typeof redis === "object",
-      hasBareLine: isDirect && !isSummary,
     },
     versions: {
       quorate,

@@ -17,51 +17,28 @@ export const SECTIONS = [
   "writes",
   "reads",
   "latency",
-  "sockets",
-  "http",
   "locks",
   "jobs",
-  "watch",
   "failover",
-  "failover-busy",
   "failover-frozen",
   "failover-embed",
-  "elections",
   "overload",
-  "transfer",
   "single-jobs",
   "workflows",
   "service-jobs",
-  "embedded",
   "library",
-  "embedding",
   "service-reads",
-  "read-costs",
   "ycsb",
-  "lifetimes",
   "commands",
-  "indexes",
-  "scans",
   "shop-queries",
   "shop-commands",
   "shop-mixed",
   "shop-instance",
   "shop-watches",
   "shop-migration",
-  "due",
-  "channels",
-  "default-reads",
   "adapters",
-  "members",
-  "values",
-  "security",
-  "log",
-  "store",
   "start",
   "footprint",
-  "verify",
-  "memory",
-  "core",
 ] as const;
 
 export type Section = (typeof SECTIONS)[number];
@@ -72,16 +49,10 @@ const WITH_ENDPOINTS: readonly Section[] = ["writes", "reads", "latency"];
 /** The sections whose members have links that can be delayed apart from those of their clients. */
 const WITH_RTT: readonly Section[] = [
   ...WITH_ENDPOINTS,
-  "sockets",
   "locks",
   "jobs",
-  "watch",
   "failover",
-  "failover-busy",
   "failover-frozen",
-  "elections",
-  "members",
-  "values",
 ];
 
 export interface Plan {
@@ -100,16 +71,12 @@ export interface Plan {
   readonly measureMs: number;
   readonly rounds: number;
   readonly kills: number;
-  /** Number of short pauses of the leader. */
-  readonly pauses: number;
   /** Duration of each load of the section `overload`. */
   readonly overloadMs: number;
-  /** Size of the state that a new member gets. Members send a snapshot only if their log has had more than 64 MiB. */
-  readonly stateMiB: number;
-  /** Numbers of entries in the log, of keys in the store, and of finished jobs, in ascending order. */
+  /** Numbers of keys of the section `footprint`, in ascending order. The largest one is also the number of sleeping workflows. */
   readonly entries: readonly number[];
-  /** Number of clients that watch the same key. */
-  readonly watchers: number;
+  /** Writes per second of the section `shop-watches`. It has ten times as many watches. */
+  readonly watchedRate: number;
   /** The data set of the shop, and its number of orders. By default, each section has its own number. */
   readonly data: Shop["data"];
   readonly orders?: number | undefined;
@@ -149,11 +116,9 @@ export const DEFAULT: Plan = {
   measureMs: 600,
   rounds: 5,
   kills: 5,
-  pauses: 20,
   overloadMs: 10_000,
-  stateMiB: 128,
   entries: [10_000, 100_000],
-  watchers: 1000,
+  watchedRate: 1000,
   data: "retail",
   isBrief: true,
 };
@@ -179,11 +144,9 @@ const QUICK: Omit<Plan, "sections"> = {
   measureMs: 200,
   rounds: 1,
   kills: 1,
-  pauses: 1,
   overloadMs: 300,
-  stateMiB: 1,
   entries: [1000],
-  watchers: 20,
+  watchedRate: 20,
   data: DEFAULT.data,
   orders: 500,
 };
@@ -218,7 +181,7 @@ Options:
   --seconds N             duration of one measurement (default ${DEFAULT.measureMs / 1000})
   --rounds N              number of measurements of each figure (default ${DEFAULT.rounds})
   --kills N               number of times that the leader of each cluster fails (default ${DEFAULT.kills})
-  --entries N[,..]        numbers of log entries, keys, rows and finished jobs (default ${DEFAULT.entries.join()})
+  --entries N[,..]        numbers of keys in footprint; the largest is that of sleeping workflows (default ${DEFAULT.entries.join()})
   --orders N              size of the shop (default 100000 of 1.7 kB; for shop-instance and shop-migration, 1000000 of 0.5 kB)
   --data-set NAME         rows of the shop: ${DATA_SETS.join(" or ")} (default ${DEFAULT.data})
   --warm-up FACTOR        more or fewer operations before a new cluster is measured (default ${DEFAULT.warmUpFactor})

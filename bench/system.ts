@@ -9,23 +9,15 @@ import type { Measured, Sample } from "./measured.ts";
 import { busyness, usageOf } from "./process-usage.ts";
 
 /**
- * `other build` is the one that `--against` names. The names up to `certificates` are other ways to use this build. etcd has two interfaces for
+ * `other build` is the one that `--against` names. The names up to `delayed jobs` are other ways to use this build. etcd has two interfaces for
  * locks, and BullMQ runs on Redis.
  */
 export type SystemName =
   | "quorate"
   | "other build"
-  | "same thread"
-  | "no reads"
   | "no leases"
-  | "no index"
-  | "increment"
-  | "transaction"
   | "delayed jobs"
-  | "secret"
-  | "certificates"
   | "copy of the files"
-  | "bare line"
   | "etcd"
   | "etcd Mutex"
   | "etcd v3lock"
@@ -44,12 +36,6 @@ export interface System {
   readonly isNative?: boolean;
   measure(job: Job): Promise<Measured>;
   stop(): Promise<void>;
-}
-
-/** A system that can run with a single server. */
-export interface SingleServer extends System {
-  /** Kills its only server and starts it again. Resolves with the milliseconds until it has answered a linearizable read. */
-  restart(): Promise<number>;
 }
 
 /** A cluster that survives the death of its leader. */

@@ -13,9 +13,10 @@ import { placeAt } from "../long-line.ts";
 import type { Place } from "../long-line.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
-import type { Leader, Replicated, SingleServer } from "../system.ts";
+import type { Leader, Replicated } from "../system.ts";
 import { isLeader, untilReadable, writeToAny } from "./gateway.ts";
 
+const MEMBERS = 3;
 const SOURCES = join(PACKAGE_FOLDER, "bench/etcd/load");
 
 /** Debian's packages that the load program needs. */
@@ -47,10 +48,9 @@ export async function prepareEtcd(): Promise<EtcdTools | string> {
   return { version, loadProgram };
 }
 
-export class EtcdSystem implements SingleServer, Replicated {
+export class EtcdSystem implements Replicated {
   readonly name = "etcd" as const;
   readonly isNative = true;
-  readonly #tools: EtcdTools;
   readonly #folder: string;
   readonly #basePort: number;
   /** The places at which the members reach each other. Clients use other ports. */
@@ -58,21 +58,21 @@ export class EtcdSystem implements SingleServer, Replicated {
   #members: ChildProcess[] = [];
   #load: Child | undefined;
 
-  private constructor(tools: EtcdTools, folder: string, basePort: number, peers: readonly Place[]) {
-    this.#tools = tools;
+  private constructor(folder: string, basePort: number, peers: readonly Place[]) {
     this.#folder = folder;
     this.#basePort = basePort;
     this.#peers = peers;
   }
 
   /** `rttMs` is the round trip between the members. */
-  static async start(tools: EtcdTools, size: number, rttMs?: number): Promise<EtcdSystem> {
+  static async start(tools: EtcdTools, rttMs?: number): Promise<EtcdSystem> {
     const folder = scratchFolder("bench-etcd");
-    const base = await freeBasePort(2 * size);
-    const peers = Array.from({ length: size }, (_, n) => placeAt(base + 2 * n + 1, rttMs));
-    const system = new EtcdSystem(tools, folder, base, await Promise.all(peers));
-    system.#spawn();
-    await system.#startLoad();
+    const base = await freeBasePort(2 * MEMBERS);
+    const peers = Array.from({ length: MEMBERS }, (_, n) => placeAt(base + 2 * n + 1, rttMs));
+    const system = new EtcdSystem(folder, base, await Promise.all(peers));
+    system.#members = system.#peers.map((_, n) => system.#spawnMember(n));
+    const addresses = system.#urls.map((url) => url.replace("http://", ""));
+    system.#load = await Child.start(tools.loadProgram, addresses);
     return system;
   }
 
@@ -85,26 +85,13 @@ export class EtcdSystem implements SingleServer, Replicated {
     return measureWith(this.#load, this.pids, job);
   }
 
-  /** Starts a process with clients that watch a key; see `WatchJob`. */
-  startWatchers(clients: number): Promise<Child> {
-    return Child.start(this.#tools.loadProgram, ["watch", String(clients), ...this.#addresses]);
-  }
-
-  /** Returns the URL for the clients of the leader. */
-  async leaderUrl(): Promise<string> {
-    const urls = this.#urls;
-    await writeToAny(urls);
-    const url = urls[(await Promise.all(urls.map(isLeader))).indexOf(true)];
-    if (url === undefined) throw new Error("no member of etcd leads");
-    return url;
-  }
-
   /** Later writes go to the other members, so that none waits for a connection to the dead one. */
   async findLeader(): Promise<Leader> {
     const urls = this.#urls;
-    const at = urls.indexOf(await this.leaderUrl());
+    await writeToAny(urls);
+    const at = (await Promise.all(urls.map(isLeader))).indexOf(true);
     const member = this.#members[at];
-    if (member?.pid === undefined) throw new Error("the leader of etcd is not running");
+    if (member?.pid === undefined) throw new Error("no running member of etcd leads");
     return {
       pid: member.pid,
       write: () => writeToAny(urls.toSpliced(at, 1)),
@@ -117,24 +104,11 @@ export class EtcdSystem implements SingleServer, Replicated {
     };
   }
 
-  async restart(): Promise<number> {
-    await this.#end();
-    const startedAt = performance.now();
-    this.#spawn();
-    await untilReadable(this.#clientUrl(0));
-    const tookMs = performance.now() - startedAt;
-    await this.#startLoad();
-    return tookMs;
-  }
-
   async stop(): Promise<void> {
-    await this.#end();
+    await this.#load?.stop();
+    await Promise.all(this.#members.map((server) => killServer(server)));
     for (const { line } of this.#peers) line?.[Symbol.dispose]();
     removeScratch(this.#folder);
-  }
-
-  #spawn(): void {
-    this.#members = this.#peers.map((_, n) => this.#spawnMember(n));
   }
 
   #spawnMember(at: number): ChildProcess {
@@ -155,21 +129,8 @@ export class EtcdSystem implements SingleServer, Replicated {
     );
   }
 
-  async #startLoad(): Promise<void> {
-    this.#load = await Child.start(this.#tools.loadProgram, this.#addresses);
-  }
-
-  get #addresses(): string[] {
-    return this.#urls.map((url) => url.replace("http://", ""));
-  }
-
   get #urls(): string[] {
     return this.#members.map((_, n) => this.#clientUrl(n));
-  }
-
-  async #end(): Promise<void> {
-    await this.#load?.stop();
-    await Promise.all(this.#members.map((server) => killServer(server)));
   }
 
   #clientUrl(n: number): string {

@@ -67,8 +67,8 @@ export class ClosedLoop implements Outcome {
   done(token: number): void {
     const writer = this.#writerOf(token);
     if (writer === undefined) return;
-    // The latency of a job ends when its handler starts, and that of a message when it arrives.
-    if (this.#job.operation !== "enqueue" && this.#job.channel === undefined) this.started(token);
+    // The latency of a job ends when its handler starts.
+    if (this.#job.operation !== "enqueue") this.started(token);
     this.#tally.answered();
     this.#next(writer);
   }

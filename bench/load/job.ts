@@ -13,25 +13,14 @@ export interface Job {
   readonly steps?: "plain" | "undoable";
   /** Whether `enqueue` of quorate gives each job a random id, which the queue must search among its finished jobs. */
   readonly withIds?: boolean;
-  /** If set, a `put` of quorate increments a number in this way. `command` and `row` need members with the machine `counter`. `seat` calls the command of the README instead. */
-  readonly incrementBy?: "command" | "row" | "seat" | "increment" | "transaction";
-  /** The call of a service of the section `indexes`. `keys` is the number of rows. `fill` and `build` last until their work is done. */
-  readonly tickets?:
-    "plain" | "indexed" | "count" | "counter" | "fill" | "build" | "page by key" | "page by index";
+  /** If set, a `put` of a service calls a command: `row` changes a row of the machine `counter`, and `seat` is the command of the README. */
+  readonly incrementBy?: "row" | "seat";
   /** The call of a service of the shop. `fill` and `migration` last until their work is done. `watch` opens `keys` watches. */
   readonly shop?: "fill" | "command" | "list" | "join" | "watch" | "migration" | "nothing";
   /** Number of commands per second that a service of the shop sends next to its load. */
   readonly commandsPerSecond?: number;
-  /** If set, a `get` of quorate reads this number of rows of the machine `counter`: by a query with `inMachine`, and else by `range`. A `put` writes one. */
-  readonly rows?: number;
-  /** The lifetime of the keys that a `put` of quorate writes. */
-  readonly ttlMs?: number;
-  /** If set, a `put` of quorate publishes a message on such a channel. Its latency ends when a subscriber has it. */
-  readonly channel?: "durable" | "volatile";
   /** Whether etcd's lock service takes the locks. By default, etcd's client library does. */
   readonly byLockService?: boolean;
-  /** Kind of the reads of an embedded load. Default: linearizable. */
-  readonly consistency?: "lease";
   /** Whether an embedded load runs in a follower. Default: in the leader. */
   readonly atFollower?: boolean;
   /** Whether each of three services runs this load. */
@@ -58,24 +47,13 @@ export interface Job {
   readonly measureMs: number;
   /** Number of different keys. Default 10,000. */
   readonly keys?: number;
-  /** Whether each operation uses a random key. By default they are used in turn. */
-  readonly random?: boolean;
   /** Ends a closed loop after this number of operations, if that is earlier. */
   readonly operations?: number;
 }
 
-/** Asks a process with clients that watch a key to wait until all of them have received its next change. */
-export interface WatchJob {
-  /** Whether this process changes the key. */
-  readonly writes: boolean;
-}
-
-/**
- * Asks a member to collect its garbage, to watch its event loop, or to report in `elapsedMs` the longest time that the loop was blocked
- * since then.
- */
+/** Asks a member to collect its garbage. */
 export interface ProbeJob {
-  readonly probe: "collect" | "watch" | "report";
+  readonly probe: "collect";
 }
 
 /** Maximum value of `measureMs`, for jobs that end after a number of operations. */
@@ -103,11 +81,7 @@ export interface LoadResult {
 
 /** Messages of a child process. */
 export type FromChild =
-  | {
-      readonly type: "ready";
-      /** Time that a member took to open its log. */
-      readonly openMs?: number;
-    }
+  | { readonly type: "ready" }
   | { readonly type: "role"; readonly role: string }
   | { readonly type: "applied"; readonly afterMs: number }
   /** The warm-up has ended and the measurement begins. */

@@ -4,7 +4,7 @@ import { randomBytes } from "node:crypto";
 import type { Job } from "./job.ts";
 
 export interface Outcome {
-  /** The handler of a job has started, or a message has arrived. */
+  /** The handler of a job has started. */
   started?(token: number): void;
   done(token: number): void;
   failed(token: number, error: unknown): void;
@@ -36,7 +36,6 @@ const ZIPF = 0.99;
 
 /** The keys of a job. They are the same for every system. */
 export class Keys {
-  readonly #isRandom: boolean;
   readonly #count: number;
   /** Created in advance, so that they do not take time from the load. More of them would add to the memory of an embedded member. */
   readonly #first: readonly string[];
@@ -44,23 +43,16 @@ export class Keys {
   readonly #sums: Float64Array | undefined;
   #next = 0;
 
-  constructor({
-    keys = DEFAULT_KEYS,
-    random = false,
-    readShare,
-  }: Pick<Job, "keys" | "random" | "readShare">) {
+  constructor({ keys = DEFAULT_KEYS, readShare }: Pick<Job, "keys" | "readShare">) {
     let sum = 0;
     if (readShare !== undefined)
       this.#sums = Float64Array.from({ length: keys }, (_, n) => (sum += (n + 1) ** -ZIPF));
-    this.#isRandom = random;
     this.#count = keys;
     this.#first = Array.from({ length: Math.min(keys, DEFAULT_KEYS) }, (_, n) => keyOf(n));
   }
 
   next(): string {
-    const count = this.#count;
-    if (this.#sums !== undefined) this.#next = drawFrom(this.#sums);
-    else this.#next = this.#isRandom ? Math.floor(Math.random() * count) : (this.#next + 1) % count;
+    this.#next = this.#sums === undefined ? (this.#next + 1) % this.#count : drawFrom(this.#sums);
     return this.#first[this.#next] ?? keyOf(this.#next);
   }
 }

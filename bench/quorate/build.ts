@@ -10,7 +10,6 @@ import { join, resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import type * as Raft from "../../src/raft/client/index.ts";
-import type * as Core from "../../src/raft/core/index.ts";
 import type * as Integrations from "../../src/integrations/index.ts";
 import type * as Main from "../../src/index.ts";
 import type * as Library from "../../src/raft/index.ts";
@@ -29,7 +28,6 @@ interface Exports {
   readonly "quorate/integrations": typeof Integrations;
   readonly "quorate/raft-clients": typeof Raft;
   readonly "quorate/raft": typeof Library;
-  readonly "quorate/core": typeof Core;
 }
 
 interface Manifest {

@@ -9,42 +9,28 @@ import { Child } from "../child.ts";
 import { programPath } from "../files.ts";
 import type { Job } from "../load/job.ts";
 import { placeAt } from "../long-line.ts";
-import type { LongLine, Place } from "../long-line.ts";
+import type { Place } from "../long-line.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
-import type { Leader, Replicated, SingleServer } from "../system.ts";
+import type { Leader, Replicated } from "../system.ts";
 import { clientsFor } from "./access.ts";
 import type { Access, NewClient } from "./access.ts";
 import { commandOf } from "./build.ts";
 import type { Build } from "./build.ts";
-import { UNPROTECTED } from "./protection.ts";
-import type { Protection } from "./protection.ts";
 
 const PROBE = pathToFileURL(programPath("quorate/probe.js")).href;
 
 /** Maximum time until a member has started and follows a leader. */
 const PATIENCE_MS = 30_000;
-/** Maximum time until a member has loaded or received many keys. */
-const DATA_PATIENCE_MS = 20 * 60_000;
 
-/** Settings of a client that retries so often that it hardly adds to the time until a member answers. */
-const IMPATIENT = { retryBaseMs: 2, retryMaxMs: 10 };
-
-export interface ClusterSettings {
-  readonly protection?: Protection;
-  /** Round trip between the first members, in milliseconds. */
-  readonly rttMs?: number | undefined;
-}
-
-export class QuorateSystem implements SingleServer, Replicated {
+export class QuorateSystem implements Replicated {
   readonly name: Build["name"];
-  readonly build: Build;
   /** Creates a client, which reaches the members without a delay. */
   readonly connect: NewClient;
+  readonly #build: Build;
   readonly #access: Access;
-  readonly #protection: Protection;
   readonly #folder = scratchFolder("bench-quorate");
-  /** The place of each of the first members. */
+  /** The place of each member. */
   readonly #peers: ReadonlyMap<string, Place>;
   readonly #members = new Map<string, Child>();
   #load: Child | undefined;
@@ -54,22 +40,16 @@ export class QuorateSystem implements SingleServer, Replicated {
     access: Access,
     connect: NewClient,
     peers: ReadonlyMap<string, Place>,
-    protection: Protection,
   ) {
-    this.#protection = protection;
     this.name = build.name;
-    this.build = build;
+    this.#build = build;
     this.#access = access;
     this.connect = connect;
     this.#peers = peers;
   }
 
-  /** Resolves when all members follow a leader. */
-  static async start(
-    build: Build,
-    size: number,
-    { protection = UNPROTECTED, rttMs }: ClusterSettings = {},
-  ): Promise<QuorateSystem> {
+  /** Resolves when all members follow a leader. `rttMs` is the round trip between them. */
+  static async start(build: Build, size: number, rttMs?: number): Promise<QuorateSystem> {
     const base = await freeBasePort(size);
     const places = await Promise.all(
       Array.from({ length: size }, (_, n) => placeAt(base + n, rttMs)),
@@ -80,10 +60,10 @@ export class QuorateSystem implements SingleServer, Replicated {
     const access: Access = {
       folder: build.folder,
       endpoints: places.map(({ listen }) => listen),
-      credentials: protection.clientCredentials,
+      credentials: {},
       shortcuts: rttMs === undefined ? undefined : shortcuts,
     };
-    const system = new QuorateSystem(build, access, await clientsFor(access), peers, protection);
+    const system = new QuorateSystem(build, access, await clientsFor(access), peers);
     try {
       await Promise.all(ids.map((id) => system.#launch(id)));
       await Promise.all(ids.map((id) => system.#untilCaughtUp(id)));
@@ -109,35 +89,13 @@ export class QuorateSystem implements SingleServer, Replicated {
     return member;
   }
 
-  /** Starts one of the first members. It does not listen yet when this resolves. */
-  #launch(id: string): Promise<void> {
+  /** Starts a member. It does not listen yet when this resolves. */
+  async #launch(id: string): Promise<void> {
     const peers = [...this.#peers].map(([name, { address }]) => `${name}=${address}`).join();
-    return this.#run(id, ["--peers", peers, "--listen", this.#peers.get(id)?.listen ?? ""]);
-  }
-
-  /**
-   * Starts another member with an empty disk, behind `line` if there is one. Returns a function that adds it to the cluster, and resolves
-   * when it has all data.
-   */
-  async launchNew(id: string, line?: LongLine): Promise<() => Promise<void>> {
-    const port = await freeBasePort(1);
-    const listen = `127.0.0.1:${port}`;
-    const address = (await line?.leadTo(port)) ?? listen;
-    await this.#run(id, [
-      "--join",
-      this.endpoints.join(),
-      "--address",
-      address,
-      "--listen",
-      listen,
-    ]);
-    await using newcomer = this.connect({ endpoints: [listen] });
-    // Its start must not count as a block of its event loop.
-    await newcomer.status({ timeoutMs: PATIENCE_MS });
-    return async () => {
-      await using client = this.connect();
-      await client.changeMembers({ add: [{ id, address }] }, { timeoutMs: DATA_PATIENCE_MS });
-    };
+    const place = ["--peers", peers, "--listen", this.#peers.get(id)?.listen ?? ""];
+    const node = ["node", "--id", id, "--data", join(this.#folder, id), ...place];
+    const args = ["--expose-gc", "--import", PROBE, commandOf(this.#build), ...node];
+    this.#members.set(id, await Child.start(process.execPath, args));
   }
 
   /** Resolves when a member knows the leader and has applied its log. */
@@ -164,11 +122,6 @@ export class QuorateSystem implements SingleServer, Replicated {
     return measureWith(this.#load, this.pids, job);
   }
 
-  /** Starts a process with clients that watch a key; see `WatchJob`. */
-  startWatchers(clients: number): Promise<Child> {
-    return Child.withAccess(this.#access, "quorate/watch-process.js", String(clients));
-  }
-
   /** The client has default settings. */
   async findLeader(): Promise<Leader> {
     const client = this.connect();
@@ -189,32 +142,10 @@ export class QuorateSystem implements SingleServer, Replicated {
     }
   }
 
-  async restart(): Promise<number> {
-    await using client = this.connect(IMPATIENT);
-    await this.#member("n1").kill();
-    const startedAt = performance.now();
-    await Promise.all([
-      client.get("key-000001", { timeoutMs: DATA_PATIENCE_MS }),
-      this.#launch("n1"),
-    ]);
-    return performance.now() - startedAt;
-  }
-
   async stop(): Promise<void> {
     await this.#load?.kill();
     await Promise.all(this.members.map((member) => member.kill()));
     for (const { line } of this.#peers.values()) line?.[Symbol.dispose]();
     removeScratch(this.#folder);
-  }
-
-  get endpoints(): readonly string[] {
-    return this.#access.endpoints;
-  }
-
-  async #run(id: string, options: readonly string[]): Promise<void> {
-    const node = ["node", "--id", id, "--data", join(this.#folder, id), ...options];
-    node.push(...this.#protection.memberArguments);
-    const args = ["--expose-gc", "--import", PROBE, commandOf(this.build), ...node];
-    this.#members.set(id, await Child.start(process.execPath, args));
   }
 }

@@ -1,4 +1,4 @@
-/** The machine of the sections `embedding`, `commands`, `scans` and `service-reads`. */
+/** The machine of the sections `commands` and `service-reads`. */
 
 import { importFrom, THIS_BUILD } from "./build.ts";
 
@@ -10,14 +10,10 @@ const { defineMachine, table } = await importFrom(build, "quorate");
 
 export const counter = defineMachine("counter", {
   tables: {
-    counts: table<number>(),
     texts: table<string>(),
     rows: table<{ count: number; text: string }>(),
   },
   commands: {
-    increment({ counts }, key: string) {
-      counts.set(key, (counts.get(key) ?? 0) + 1);
-    },
     /** Changes a row of about 120 bytes. */
     incrementRow({ rows }, key: string) {
       const { count = 0, text = "x".repeat(100) } = rows.get(key) ?? {};
@@ -26,13 +22,5 @@ export const counter = defineMachine("counter", {
   },
   queries: {
     text: ({ texts }, key: string) => texts.get(key),
-    async sum({ rows }, count: number) {
-      let [sum, left] = [0, count];
-      for await (const { value } of rows.scan()) {
-        sum += value.count;
-        if ((left -= 1) === 0) return sum;
-      }
-      throw new Error(`the table has fewer than ${count} rows`);
-    },
   },
 });

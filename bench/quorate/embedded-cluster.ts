@@ -13,25 +13,17 @@ import { measureWith, measureWithAll } from "../system.ts";
 import type { Leader, Replicated } from "../system.ts";
 import type { Build } from "./build.ts";
 
-/** The argument of `embedded-member.ts` and `service-member.ts`. */
+/** The argument of `service-member.ts`, or of another program. */
 export interface MemberOptions {
   /** Folder of the build. */
   readonly build: string;
   readonly id: string;
   readonly members: readonly { readonly id: string; readonly address: string }[];
   readonly folder: string;
-  /** Whether the member takes snapshots. */
-  readonly snapshots: boolean;
-  /** If set, the process calls `embed` with this option. Otherwise it starts a `RaftNode`. */
-  readonly thread?: boolean;
-  /** If set, the process is a `ticket-member.ts`. The value says whether its largest table has an index. */
-  readonly tickets?: "plain" | "indexed";
   /** Another program for the members, with its first arguments. */
   readonly command?: readonly string[];
   /** The option of `embed`. */
   readonly consistency?: "lease";
-  /** Whether the service reads a random key every millisecond. */
-  readonly keepsReading?: boolean;
 }
 
 type ClusterOptions = Omit<MemberOptions, "id" | "folder">;
@@ -51,8 +43,8 @@ const ONE_WRITE: Job = {
 
 export class EmbeddedSystem implements Replicated {
   readonly name: Build["name"];
-  readonly folder: string = scratchFolder("bench-embedded");
-  #options: ClusterOptions;
+  readonly #folder = scratchFolder("bench-embedded");
+  readonly #options: ClusterOptions;
   readonly #members = new Map<string, Child>();
 
   private constructor(name: Build["name"], options: ClusterOptions) {
@@ -64,7 +56,7 @@ export class EmbeddedSystem implements Replicated {
   static async start(
     build: Build,
     size: number,
-    options: Omit<ClusterOptions, "build" | "members"> = { snapshots: true },
+    options: Omit<ClusterOptions, "build" | "members"> = {},
   ): Promise<EmbeddedSystem> {
     const base = await freeBasePort(size);
     const members = Array.from({ length: size }, (_, n) => ({
@@ -73,8 +65,8 @@ export class EmbeddedSystem implements Replicated {
     }));
     const system = new EmbeddedSystem(build.name, { build: build.folder, members, ...options });
     try {
-      await Promise.all(members.map(({ id }) => system.launch(id)));
-      await system.leader();
+      await Promise.all(members.map(({ id }) => system.#launch(id)));
+      await system.#leader();
     } catch (error) {
       await system.stop();
       throw error;
@@ -82,30 +74,19 @@ export class EmbeddedSystem implements Replicated {
     return system;
   }
 
-  async launch(id: string): Promise<Child> {
-    const options: MemberOptions = { ...this.#options, id, folder: join(this.folder, id) };
-    const usual = options.thread === undefined ? "embedded-member" : "service-member";
-    const script = options.tickets === undefined ? usual : "ticket-member";
+  async #launch(id: string): Promise<Child> {
+    const options: MemberOptions = { ...this.#options, id, folder: join(this.#folder, id) };
     const [program = "", ...args] = options.command ?? [
       process.execPath,
-      programPath(`quorate/${script}.js`),
+      programPath("quorate/service-member.js"),
     ];
     const member = await Child.start(program, [...args, JSON.stringify(options)]);
     this.#members.set(id, member);
     return member;
   }
 
-  /** Kills one member after the other, and starts it with other options. */
-  async deploy(options: Partial<ClusterOptions>): Promise<void> {
-    this.#options = { ...this.#options, ...options };
-    for (const [id, member] of this.#members) {
-      await member.kill();
-      await this.launch(id);
-    }
-  }
-
   /** Waits for a leader and returns it. */
-  async leader(): Promise<Child> {
+  async #leader(): Promise<Child> {
     const found = new AbortController();
     const signal = AbortSignal.any([found.signal, AbortSignal.timeout(PATIENCE_MS)]);
     try {
@@ -120,30 +101,28 @@ export class EmbeddedSystem implements Replicated {
     }
   }
 
-  /** Returns the leader, or a follower in its place. The client is that of another follower. */
-  async findLeader(victim: "leader" | "follower" = "leader"): Promise<Leader> {
-    const leader = await this.leader();
+  /** The client is that of a follower. */
+  async findLeader(): Promise<Leader> {
+    const leader = await this.#leader();
     const members = [...this.#members];
-    const [first, other] = members.filter(([, member]) => member !== leader);
-    const follower = first?.[1] ?? leader;
-    const [id = "", failing = leader] =
-      (victim === "leader" ? members.find(([, member]) => member === leader) : other) ?? [];
+    const [id = ""] = members.find(([, member]) => member === leader) ?? [];
+    const [, follower = leader] = members.find(([, member]) => member !== leader) ?? [];
     const restart = async (): Promise<void> => {
-      await failing.kill();
-      await writeAt(await this.launch(id));
+      await leader.kill();
+      await writeAt(await this.#launch(id));
     };
     const write = (): Promise<void> => writeAt(follower);
     await write();
-    return { pid: failing.pid, write, restart, [Symbol.asyncDispose]: () => Promise.resolve() };
+    return { pid: leader.pid, write, restart, [Symbol.asyncDispose]: () => Promise.resolve() };
   }
 
   /** Kills a follower and starts it again. Measures it when its first write is acknowledged. */
   async restartFollower(): Promise<{ afterMs: number; residentBytes: number | undefined }> {
-    const leader = await this.leader();
+    const leader = await this.#leader();
     const [id = "", follower] = [...this.#members].find(([, member]) => member !== leader) ?? [];
     await follower?.kill();
     const startedAt = performance.now();
-    const member = await this.launch(id);
+    const member = await this.#launch(id);
     await writeAt(member);
     const afterMs = performance.now() - startedAt;
     return { afterMs, residentBytes: usageOf(member.pid)?.residentBytes };
@@ -151,7 +130,7 @@ export class EmbeddedSystem implements Replicated {
 
   async measure(job: Job): Promise<Measured> {
     const members = [...this.#members.values()];
-    const leader = await this.leader();
+    const leader = await this.#leader();
     const follower = members.find((member) => member !== leader);
     const pids = members.map(({ pid }) => pid);
     if (job.atAll === true) return measureWithAll(members, pids, job);
@@ -160,7 +139,7 @@ export class EmbeddedSystem implements Replicated {
 
   async stop(): Promise<void> {
     await Promise.all([...this.#members.values()].map((member) => member.kill()));
-    removeScratch(this.folder);
+    removeScratch(this.#folder);
   }
 }
 

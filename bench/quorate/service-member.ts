@@ -5,11 +5,10 @@ import { programPath } from "../files.ts";
 import { withAdapters } from "../load/adapters.ts";
 import type { Job } from "../load/job.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
-import { Keys } from "../load/target.ts";
 import { importFrom } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 
-const { build, id, members, folder, thread, consistency, keepsReading } = JSON.parse(
+const { build, id, members, folder, consistency } = JSON.parse(
   process.argv[2] ?? "",
 ) as MemberOptions;
 // The module of the machine reads this variable when it is loaded, here and in the member's thread.
@@ -21,13 +20,8 @@ const db = await embed({
   peers: members.map((member) => `${member.id}=${member.address}`).join(),
   data: folder,
   machines: pathToFileURL(programPath("quorate/counter-machine.js")),
-  thread,
   consistency,
 });
-if (keepsReading === true) {
-  const keys = new Keys({ random: true });
-  setInterval(() => void db.get(keys.next()).catch(() => undefined), 1);
-}
 const target = withAdapters(new QuorateTarget(() => db), async () =>
   (await import("./adapters.ts")).adaptersOf(db, build),
 );

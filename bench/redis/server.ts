@@ -12,7 +12,7 @@ import { Child, killServer, spawnServer } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { measureWith } from "../system.ts";
-import type { SingleServer } from "../system.ts";
+import type { System } from "../system.ts";
 import { Replies, requestOf } from "./replies.ts";
 
 interface RedisTools {
@@ -29,13 +29,13 @@ export async function prepareRedis(): Promise<RedisTools | string> {
   }
 }
 
-export class RedisSystem implements SingleServer {
+export class RedisSystem implements System {
   readonly name = "Redis";
   readonly isNative = true;
   readonly #folder: string;
   readonly #port: number;
-  #server: ChildProcess;
-  #load: Child;
+  readonly #server: ChildProcess;
+  readonly #load: Child;
 
   private constructor(folder: string, port: number, server: ChildProcess, load: Child) {
     this.#folder = folder;
@@ -62,17 +62,6 @@ export class RedisSystem implements SingleServer {
 
   async measure(job: Job): Promise<Measured> {
     return measureWith(this.#load, [this.pid], job);
-  }
-
-  async restart(): Promise<number> {
-    await this.#load.stop();
-    await killServer(this.#server);
-    const startedAt = performance.now();
-    this.#server = serverOn(this.#port, this.#folder);
-    await untilItAnswers(this.#port);
-    const tookMs = performance.now() - startedAt;
-    this.#load = await loadOn(this.#port);
-    return tookMs;
   }
 
   async stop(): Promise<void> {

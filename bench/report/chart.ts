@@ -10,7 +10,6 @@ export interface Point {
 export interface Series {
   readonly name: string;
   readonly colour: string;
-  readonly dashed?: boolean;
   readonly points: readonly Point[];
 }
 
@@ -48,14 +47,13 @@ export function chartSvg({ title, x, y, series, dots = true }: Chart): string {
     points.map((point) => point.y),
     [PLOT.bottom, PLOT.top],
   );
-  const lines = series.map(({ name, colour, dashed = false, points: own }) => {
+  const lines = series.map(({ name, colour, points: own }) => {
     const path = own.map(({ x: at, y: value }) => `${px(across.place(at))},${px(up.place(value))}`);
-    const dash = dashed ? ' stroke-dasharray="5 4"' : "";
     const circles = own.map(
       (point, n) =>
         `<circle cx="${path[n]?.split(",")[0]}" cy="${path[n]?.split(",")[1]}" r="${dots ? 3.5 : 5}" fill="${dots ? colour : "transparent"}"><title>${escaped(name)}: ${shortNumber(point.y)} at ${shortNumber(point.x)}</title></circle>`,
     );
-    return `<polyline points="${path.join(" ")}" fill="none" stroke="${colour}" stroke-width="2"${dash}/>${circles.join("")}`;
+    return `<polyline points="${path.join(" ")}" fill="none" stroke="${colour}" stroke-width="2"/>${circles.join("")}`;
   });
   return `<svg viewBox="0 0 ${WIDTH} ${HEIGHT}" role="img" aria-label="${escaped(title)}">
 <text class="title" x="${PLOT.left}" y="16">${escaped(title)}</text>
@@ -72,9 +70,8 @@ function namesOf(series: readonly Series[]): string {
   const PER_LETTER = 6.6;
   let at = series.length > 3 ? 16 : PLOT.left;
   return series
-    .map(({ name, colour, dashed = false }) => {
-      const dash = dashed ? ' stroke-dasharray="5 4"' : "";
-      const drawn = `<line x1="${px(at)}" x2="${px(at + 18)}" y1="30" y2="30" stroke="${colour}" stroke-width="2"${dash}/><text class="name" x="${px(at + 23)}" y="34">${escaped(name)}</text>`;
+    .map(({ name, colour }) => {
+      const drawn = `<line x1="${px(at)}" x2="${px(at + 18)}" y1="30" y2="30" stroke="${colour}" stroke-width="2"/><text class="name" x="${px(at + 23)}" y="34">${escaped(name)}</text>`;
       at += 34 + name.length * PER_LETTER;
       return drawn;
     })

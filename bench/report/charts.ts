@@ -11,27 +11,19 @@ import { groupedBy, labelText, loadText } from "./tables.ts";
 const COLOURS: Readonly<Record<SystemName, string>> = {
   quorate: "#1d6fd8",
   "other build": "#c2570c",
-  "same thread": "#7a8494",
-  increment: "#0f8a7e",
-  transaction: "#8a5a2b",
-  "bare line": "#7a8494",
   "copy of the files": "#7a8494",
   etcd: "#0f8a7e",
   "etcd Mutex": "#0f8a7e",
-  secret: "#2a9d8f",
-  certificates: "#b5651d",
   "etcd v3lock": "#8a5a2b",
   "with levelStorage": "#8c6d31",
   "hashicorp/raft": "#0f8a7e",
   Redis: "#d1365e",
   ioredis: "#d1365e",
-  "no reads": "#0f8a7e",
   "no leases": "#0f8a7e",
   BullMQ: "#d1365e",
   DBOS: "#d1365e",
   "with standbys": "#7b2238",
   PostgreSQL: "#d1365e",
-  "no index": "#7a8494",
   "delayed jobs": "#7a8494",
 };
 
@@ -141,6 +133,6 @@ function seriesOf<Item extends { readonly system: SystemName }>(
 ): Series[] {
   return groupedBy(items, ({ system }) => system).map((own) => {
     const [{ system: name }] = own;
-    return { name, colour: COLOURS[name], dashed: name === "bare line", points: pointsOf(own) };
+    return { name, colour: COLOURS[name], points: pointsOf(own) };
   });
 }

@@ -22,10 +22,6 @@ const SYSTEMS: Readonly<Record<string, string>> = {
     "With standbys, PostgreSQL has two replicas, and each commit waits until one has synced it (ANY 1), as in quorate.",
   PostgreSQL:
     "PostgreSQL is one server with default settings, which answers a prepared statement over a Unix socket.",
-  "no index":
-    "Without an index, a command keeps a counter by hand, and a page is in the order of the keys.",
-  "bare line":
-    "The bare line shows what Node can do here without Raft: three processes send the same bytes, and a majority syncs them.",
 };
 
 export function notesOf(results: Results): Note[] {

@@ -15,36 +15,21 @@ export const TITLES: Readonly<Record<Section, string>> = {
   writes: "Writes of clients that share 8 connections",
   reads: "Linearizable reads of clients that share 8 connections",
   latency: "Writes that are sent at a fixed rate",
-  sockets: "Writes of clients that each have a connection",
-  http: "Writes as JSON over HTTP: one quorate http, and the gateway of etcd's leader",
   locks: "Locks that are taken and released",
   jobs: "Jobs that are added, run and finished; the latency ends when the handler starts",
-  watch: "A change of a key, until the clients that watch it have received it",
   failover: "From a SIGKILL of the leader to the next acknowledged write",
-  "failover-busy":
-    "From a SIGKILL of the leader to the next write, while clients watch a key and work on a queue",
   "failover-frozen": "From a SIGSTOP of the leader to the next acknowledged write",
   "failover-embed": "The same for services that call embed; one of the followers writes",
-  elections: "Elections that a living leader does not need",
   overload:
     "Writes of 16 KiB with a time limit of 2 s, offered below and above the capacity of each system",
-  transfer: "The state for a new member, with a round trip of 20 ms",
   "single-jobs": "One job at a time, from enqueue to its handler, in each of several new clusters",
   workflows: "Workflows with five steps, 1,000 at a time, and one member with sleeping workflows",
   "service-jobs": "Workflows with five steps and jobs, 1,000 at a time, in a service on a follower",
-  embedded: "Writes and reads from inside the members",
   library: "Raft alone: three members of replicate, with the callers in the leader's process",
-  embedding: "Services that call embed: the member in its own thread, and a command of a machine",
   "service-reads":
     "One read at a time in a service on a follower, of 10,000 keys that it has read before",
-  "read-costs": "Writes while each of three services makes a lease read every millisecond",
   ycsb: "The mixes of YCSB in three services, with lease reads and 10,000 zipfian keys",
-  lifetimes: "Writes of keys with a lifetime, in a service on a follower",
   commands: "Commands of a machine that change a row of 120 bytes, in a service on a follower",
-  indexes:
-    "Indexes: commands of 64 callers in one of three services, and a large table in a single service",
-  due: "Other calls of one member while many things are due together",
-  scans: "Rows of a table of 50,000, listed by a service on a follower",
   "shop-queries": "A shop in three services: queries of 16 callers on a follower",
   "shop-commands":
     "A shop in three services: commands of 64 callers with five reads and three writes",
@@ -53,20 +38,10 @@ export const TITLES: Readonly<Record<Section, string>> = {
   "shop-watches": "Watches of one service, if a tenth of the writes is watched",
   "shop-migration":
     "A migration of all orders of a shop, while a caller sends commands and queries",
-  channels: "Messages from a service on a follower, until they reach its subscriber",
-  "default-reads": "Reads of a service with the default consistency",
   adapters: "The adapters in a service on a follower with lease reads, next to those for Redis",
-  members: "Writes of 256 clients, by the number of members",
-  values: "Writes of 16 clients, by the size of the value",
-  security: "Writes of 256 clients without encryption, with a secret and with certificates",
-  log: "One member without snapshots, by the length of its log",
-  store: "One server, by the number of keys",
   start:
     "A new service that calls embed, from the start of its process to its first write, and a restart of one of three",
   footprint: "Resident memory of one process, after each key was written twice",
-  verify: "Writes while three members compare their states",
-  memory: "Memory of three members that run jobs",
-  core: "Three cores in one process, without I/O",
 };
 
 /** Returns a table of the main figures of all sections. */

@@ -12,7 +12,7 @@ import { variantOf } from "../system.ts";
 const KEYS = 1000;
 const MANY = 64;
 
-export const ADAPTER_LIBRARIES = ["keyv", "socket.io", "socket.io-adapter"] as const;
+const ADAPTER_LIBRARIES = ["keyv", "socket.io", "socket.io-adapter"] as const;
 const REDIS_LIBRARIES = [
   "@keyv/redis",
   "@socket.io/redis-adapter",
@@ -38,8 +38,9 @@ export async function measureAdapters(run: Run, clusters: Clusters): Promise<voi
     clusters.compared.hasRedis &&
     clusters.hasLibraries("compare with the adapters for Redis", REDIS_LIBRARIES);
   if (!hasLibraries) return;
-  const options = { snapshots: true, thread: true, consistency: "lease" } as const;
-  const services = await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, options));
+  const services = await clusters.add(
+    EmbeddedSystem.start(THIS_BUILD, 3, { consistency: "lease" }),
+  );
   const redis = await clusters.add(hasRedis && IoredisServices.start());
   const systems = [...services, ...redis.map((system) => variantOf(system, "Redis", {}))];
   for (const [name, call] of Object.entries(CALLS)) {

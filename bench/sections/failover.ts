@@ -2,8 +2,6 @@
 
 import { setTimeout as sleep } from "node:timers/promises";
 import type { Clusters } from "../clusters.ts";
-import { BusyClients } from "../quorate/busy-clients.ts";
-import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { Run } from "../run.ts";
 import type { Replicated } from "../system.ts";
 
@@ -24,19 +22,6 @@ export async function measureFailover(run: Run, clusters: Clusters): Promise<voi
   await failInTurns(run, systems, { what: "failover in ms, killed", signal: "SIGKILL" });
 }
 
-/** The same, while other clients watch a key and work on a queue. */
-export async function measureBusyFailover(run: Run, clusters: Clusters): Promise<void> {
-  const systems = await clusters.quorate();
-  const busy = systems.map((system) => new BusyClients(() => system.connect()));
-  const untilAllWork = (): Promise<unknown> => Promise.all(busy.map((each) => each.untilWorking()));
-  try {
-    const scenario = { what: "failover in ms, killed, busy", signal: "SIGKILL" } as const;
-    await failInTurns(run, systems, scenario, untilAllWork);
-  } finally {
-    await Promise.all(busy.map((each) => each.close()));
-  }
-}
-
 /** The leader falls silent and its connections stay open, as if its machine had lost power. */
 export async function measureFrozenFailover(run: Run, clusters: Clusters): Promise<void> {
   // Windows cannot freeze a process.
@@ -48,23 +33,20 @@ export async function measureFrozenFailover(run: Run, clusters: Clusters): Promi
 /** The same for services that call `embed`. */
 export async function measureEmbeddedFailover(run: Run, clusters: Clusters): Promise<void> {
   if (process.platform === "win32") return;
-  const options = { snapshots: true, thread: true };
-  const systems = await clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, options));
+  const systems = await clusters.services();
   await failInTurns(run, systems, { what: "failover in ms, frozen, embed", signal: "SIGSTOP" });
 }
 
-export async function failInTurns(
+async function failInTurns(
   run: Run,
   systems: readonly Replicated[],
   { what, signal }: Scenario,
-  untilReady?: () => Promise<unknown>,
 ): Promise<void> {
   run.progress.step(`sending ${signal} to the leader`);
   const startedAt = performance.now();
   const restartedAt = new Map<Replicated, number>();
   await run.inTurns(systems, run.plan.kills, async (system) => {
     await using leader = await system.findLeader();
-    await untilReady?.();
     const settledInMs = (restartedAt.get(system) ?? startedAt) + SETTLE_MS - performance.now();
     // A random moment between two heartbeats.
     await sleep(Math.max(0, settledInMs) + Math.random() * MAX_PAUSE_MS);

@@ -23,9 +23,7 @@ export async function measureLibrary(run: Run, clusters: Clusters): Promise<void
   const { machine, isBrief } = run.plan;
   const clustersOf = (subject: string) => {
     const command = [process.execPath, programPath("quorate/replicated-member.js"), subject];
-    return clusters.ofEachBuild((build) =>
-      EmbeddedSystem.start(build, 3, { snapshots: true, command }),
-    );
+    return clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, { command }));
   };
   if (machine !== undefined)
     return measureCalls(run, await clustersOf(machine), "calls of workload");
@@ -63,7 +61,7 @@ async function hashicorpOf(clusters: Clusters): Promise<System[]> {
     clusters.hints.add(`To compare with hashicorp/raft, run \`apt install ${names}\`.`);
     return [];
   }
-  const starting = EmbeddedSystem.start(THIS_BUILD, 3, { snapshots: true, command: [program] });
+  const starting = EmbeddedSystem.start(THIS_BUILD, 3, { command: [program] });
   return (await clusters.add(starting)).map((system) => ({
     ...variantOf(system, "hashicorp/raft", {}),
     isNative: true,

@@ -1,18 +1,10 @@
 /** The sections that measure the rate and the latency of a load. */
 
 import type { Clusters } from "../clusters.ts";
-import { behindHttp, gatewayOf } from "../http/system.ts";
 import { Histogram } from "../load/histogram.ts";
-import type { Job } from "../load/job.ts";
-import { THIS_BUILD } from "../quorate/build.ts";
-import { QuorateSystem } from "../quorate/cluster.ts";
-import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
-import { withCertificates, withSecret } from "../quorate/protection.ts";
 import type { Run } from "../run.ts";
 import { variantOf } from "../system.ts";
 import type { System } from "../system.ts";
-
-const HTTP_CONNECTIONS = 64;
 
 /** Number of clients that take and release locks. Each has its own connection and its own lease. */
 const LOCK_CLIENTS = 64;
@@ -24,23 +16,20 @@ const JOBS_AT_A_TIME = [1, 1000];
 const WARM_UP_WITH_IDS = 20_000;
 
 /** Numbers of workers with which each system is fastest. Each has its own connections. */
-export const QUORATE_WORKERS = 2;
+const QUORATE_WORKERS = 2;
 const BULLMQ_WORKERS = 8;
 
 /** Numbers of jobs that warm up each new cluster, and of its measurements. */
 const SINGLE_JOBS = { warmUp: 2000, turns: 3 };
 
-const MEMBERS = [1, 3, 5];
-const VALUE_BYTES = [16, 1024, 16 * 1024, 1024 * 1024];
-
 export async function measureWrites(run: Run, clusters: Clusters): Promise<void> {
-  await withClients(run, await writers(clusters), "writes", () => ({}));
+  await withClients(run, await writers(clusters), "put", "writes");
 }
 
 /** Redis is left out, because a single server need not ask others whether it still leads. */
 export async function measureReads(run: Run, clusters: Clusters): Promise<void> {
   const systems = [...(await clusters.stores()), ...(await clusters.etcd())];
-  await withClients(run, systems, "reads", () => ({ operation: "get" }));
+  await withClients(run, systems, "get", "reads");
 }
 
 export async function measureLatency(run: Run, clusters: Clusters): Promise<void> {
@@ -49,22 +38,6 @@ export async function measureLatency(run: Run, clusters: Clusters): Promise<void
     const load = { count: perSecond, unit: "writes/s" };
     await run.measureLoad(systems, { what: "writes", load, job: { perSecond } });
   }
-}
-
-export async function measureSockets(run: Run, clusters: Clusters): Promise<void> {
-  await withClients(run, await writers(clusters), "writes", (connections) => ({ connections }));
-}
-
-export async function measureHttp(run: Run, clusters: Clusters): Promise<void> {
-  const systems: System[] = [];
-  for (const each of await clusters.quorate())
-    systems.push(...(await clusters.add(behindHttp(each))));
-  for (const each of await clusters.etcd()) systems.push(...(await clusters.add(gatewayOf(each))));
-  await run.measureLoad(systems, {
-    what: "writes",
-    load: { count: HTTP_CONNECTIONS, unit: "connections" },
-    job: { concurrency: HTTP_CONNECTIONS },
-  });
 }
 
 export async function measureLocks(run: Run, clusters: Clusters): Promise<void> {
@@ -117,68 +90,8 @@ export async function measureSingleJobs(run: Run, clusters: Clusters): Promise<v
   }
 }
 
-export async function measureEmbedded(run: Run, clusters: Clusters): Promise<void> {
-  const ours = await clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3));
-  await withClients(run, [...ours, ...(await clusters.bareLine("embedded"))], "writes", () => ({}));
-  const reads: readonly (readonly [unit: string, job: Partial<Job>])[] = [
-    ["at the leader", {}],
-    ["at a follower", { atFollower: true }],
-    ["with the leader's lease", { consistency: "lease" }],
-  ];
-  for (const [where, job] of reads)
-    for (const concurrency of [1, 256])
-      await run.measureLoad(ours, {
-        what: "reads",
-        load: { count: concurrency, unit: `readers ${where}` },
-        job: { operation: "get", concurrency, ...job },
-      });
-}
-
-export async function measureMembers(run: Run, clusters: Clusters): Promise<void> {
-  for (const count of MEMBERS) {
-    const systems = await clusters.quorateOf(count);
-    await run.measureLoad(systems, { what: "writes", load: { count, unit: "members" }, job: {} });
-    await clusters.stop();
-  }
-}
-
-export async function measureValues(run: Run, clusters: Clusters): Promise<void> {
-  const systems = await clusters.quorate();
-  for (const valueBytes of VALUE_BYTES)
-    await run.measureLoad(systems, {
-      what: "writes",
-      load: { count: valueBytes, unit: "bytes" },
-      // Enough clients to keep the disk busy, and few keys, so that the largest values do not fill it.
-      job: { concurrency: 16, valueBytes, keys: 100 },
-    });
-}
-
-export async function measureSecurity(run: Run, clusters: Clusters): Promise<void> {
-  const systems: System[] = await clusters.add(QuorateSystem.start(THIS_BUILD, 3));
-  const protections = { secret: withSecret(), certificates: await withCertificates() };
-  if (protections.certificates === undefined)
-    clusters.hints.add("To measure certificates, install OpenSSL: `apt install openssl`.");
-  for (const kind of ["secret", "certificates"] as const) {
-    const protection = protections[kind];
-    const started = await clusters.add(
-      protection && QuorateSystem.start(THIS_BUILD, 3, { protection }),
-    );
-    systems.push(...started.map((system) => variantOf(system, kind, {})));
-  }
-  await run.measureLoad(systems, {
-    what: "writes",
-    load: { count: 256, unit: "clients" },
-    job: {},
-  });
-}
-
 async function writers(clusters: Clusters): Promise<System[]> {
-  return [
-    ...(await clusters.stores()),
-    ...(await clusters.etcd()),
-    ...(await clusters.redis()),
-    ...(await clusters.bareLine("tcp")),
-  ];
+  return [...(await clusters.stores()), ...(await clusters.etcd()), ...(await clusters.redis())];
 }
 
 async function queues(clusters: Clusters): Promise<System[]> {
@@ -203,11 +116,11 @@ export async function bullmqOf(
 async function withClients(
   run: Run,
   systems: readonly System[],
+  operation: "put" | "get",
   what: string,
-  jobOf: (clients: number) => Partial<Job>,
 ): Promise<void> {
   for (const count of run.plan.clients) {
-    const job = { concurrency: count, ...jobOf(count) };
+    const job = { concurrency: count, operation };
     await run.measureLoad(systems, { what, load: { count, unit: "clients" }, job });
   }
 }

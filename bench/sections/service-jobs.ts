@@ -4,7 +4,6 @@ import type { Clusters } from "../clusters.ts";
 import { prepareRedis, RedisSystem } from "../redis/server.ts";
 import type { Run } from "../run.ts";
 import { bullmqOf } from "./loads.ts";
-import { services } from "./service-calls.ts";
 import { measureSteps } from "./workflows.ts";
 
 const JOB = { operation: "enqueue", connections: 1, atFollower: true } as const;
@@ -13,7 +12,7 @@ const JOB = { operation: "enqueue", connections: 1, atFollower: true } as const;
 const WARM_UP = { workflows: 300, jobs: 100_000 };
 
 export async function measureServiceJobs(run: Run, clusters: Clusters): Promise<void> {
-  const ours = await services(clusters, 3);
+  const ours = await clusters.services();
   await measureSteps(run, ours, "undoable", JOB);
   // BullMQ also takes part with `--against`.
   const hasRedis = typeof (await prepareRedis()) === "object";

@@ -1,4 +1,4 @@
-/** Sections `service-reads`, `read-costs` and `ycsb`: services that call `embed` and read, next to services that use ioredis. */
+/** Sections `service-reads` and `ycsb`: services that call `embed` and read, next to services that use ioredis. */
 
 import type { Clusters } from "../clusters.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
@@ -9,11 +9,9 @@ import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import { IoredisServices } from "../redis/services.ts";
 import type { Run } from "../run.ts";
 import { variantOf } from "../system.ts";
-import type { Replicated, System } from "../system.ts";
-import { failInTurns } from "./failover.ts";
+import type { System } from "../system.ts";
 
-const SERVICE = { snapshots: true, thread: true } as const;
-const WITH_LEASES = { ...SERVICE, consistency: "lease" } as const;
+const WITH_LEASES = { consistency: "lease" } as const;
 
 /** The shares of reads in the core workloads of YCSB. */
 const MIXES = { A: 0.5, B: 0.95, C: 1 };
@@ -39,38 +37,13 @@ export async function measureServiceReads(run: Run, clusters: Clusters): Promise
   await compare("µs per get, lease", withLeases);
   await compare("µs per query, lease", withLeases, { inMachine: true });
   await clusters.stop();
-  const usual = await clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, SERVICE));
+  const usual = await clusters.services();
   await compare("µs per get, default", [...usual, ...(await ioredis(clusters))]);
-}
-
-/** Measures what writes pay while each service makes a lease read every millisecond. */
-export async function measureReadCosts(run: Run, clusters: Clusters): Promise<void> {
-  const options = { ...WITH_LEASES, keepsReading: true };
-  const reading = await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, options));
-  const idle = await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, SERVICE));
-  const systems = [...reading, ...idle.map((system) => variantOf(system, "no reads", {}))];
-  const writes = { concurrency: 64, connections: 1 };
-  for (const system of systems) await run.warmUp(system, writes, 100_000);
-  run.progress.step("writing");
-  await run.inTurns(systems, run.plan.rounds, async (system) => {
-    const { perSecond } = await run.measure(system, writes);
-    run.record(system, { what: "writes/s", load: { count: 64, unit: "callers" } }, perSecond);
-  });
-  if (process.platform === "win32") return;
-
-  for (const victim of ["leader", "follower"] as const) {
-    const failing = reading.map((system): Replicated => ({
-      ...variantOf(system, "quorate", {}),
-      findLeader: () => system.findLeader(victim),
-    }));
-    await failInTurns(run, failing, { what: `pause in ms, ${victim} killed`, signal: "SIGKILL" });
-    await failInTurns(run, failing, { what: `pause in ms, ${victim} frozen`, signal: "SIGSTOP" });
-  }
 }
 
 /** Three services read and write keys with a zipfian distribution (Cooper et al.: "Benchmarking Cloud Serving Systems with YCSB", 2010). */
 export async function measureYcsb(run: Run, clusters: Clusters): Promise<void> {
-  const usual = await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, SERVICE));
+  const usual = await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3));
   const systems = [
     ...(await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, WITH_LEASES))),
     ...usual.map((system) => variantOf(system, "no leases", {})),

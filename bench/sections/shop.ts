@@ -143,12 +143,12 @@ export async function measureShopInstance(run: Run, clusters: Clusters): Promise
 
 /** A measurement is long enough to include the moment at which idle watches learn their position. */
 export async function measureShopWatches(run: Run, clusters: Clusters): Promise<void> {
-  const { data, watchers, measureMs, rounds } = run.plan;
-  const load = { count: 10 * watchers, unit: `watches at ${watchers} writes/s` };
+  const { data, watchedRate, measureMs, rounds } = run.plan;
+  const load = { count: 10 * watchedRate, unit: `watches at ${watchedRate} writes/s` };
   const job = {
     shop: "watch",
     keys: load.count,
-    perSecond: watchers,
+    perSecond: watchedRate,
     timeoutMs: UNLIMITED_MS,
   } as const;
   const times = { warmUpMs: 6 * measureMs, measureMs: 18 * measureMs };

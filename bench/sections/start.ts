@@ -8,13 +8,11 @@ import { programPath } from "../files.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import { mebibytes } from "../process-usage.ts";
 import type { Build } from "../quorate/build.ts";
-import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { FirstWrite } from "../quorate/first-write.ts";
 import type { Run } from "../run.ts";
 
 const SCRIPT = programPath("quorate/first-write.js");
 const START_WITHIN_MS = 60_000;
-const SERVICE = { snapshots: true, thread: true };
 const WRITES = { operations: 1000, connections: 1, warmUpMs: 0, measureMs: UNLIMITED_MS };
 
 export async function measureStart(run: Run, clusters: Clusters): Promise<void> {
@@ -28,7 +26,7 @@ export async function measureStart(run: Run, clusters: Clusters): Promise<void> 
     run.record(build, { what: "ms until the first write" }, afterMs);
   });
 
-  const systems = await clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, SERVICE));
+  const systems = await clusters.services();
   for (const system of systems) await run.measure(system, WRITES);
   run.progress.step("restarting services");
   await run.inTurns(systems, run.plan.rounds, async (system) => {

@@ -8,11 +8,13 @@ import { startDbos } from "../dbos/system.ts";
 import { jobDataOf, STEPS } from "../load/job-data.ts";
 import { UNLIMITED_MS } from "../load/job.ts";
 import type { Job } from "../load/job.ts";
+import { mebibytes, usageOf } from "../process-usage.ts";
 import { importFrom, THIS_BUILD } from "../quorate/build.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
-import type { Run } from "../run.ts";
+import type { Load } from "../results.ts";
+import type { Named, Run } from "../run.ts";
+import { sum } from "../statistics.ts";
 import type { System } from "../system.ts";
-import { recordMemory } from "./store.ts";
 
 const AT_A_TIME = 1000;
 const JOB = { operation: "enqueue", concurrency: AT_A_TIME, connections: 1 } as const;
@@ -86,4 +88,20 @@ async function fill(queue: Queue, count: number, delayMs: number): Promise<void>
     const signal = AbortSignal.timeout(PATIENCE_MS);
     while ((await queue.status({ signal })).delayed < added + length) await sleep(10);
   }
+}
+
+/** Records the memory of all members, without garbage, as figures of `source`. */
+async function recordMemory(
+  run: Run,
+  system: QuorateSystem,
+  load: Load,
+  source: Named,
+): Promise<void> {
+  const probes = await Promise.all(
+    system.members.map((member) => member.run({ probe: "collect" })),
+  );
+  const heapBytes = sum(probes.map((probe) => probe.heapBytes ?? 0));
+  run.record(source, { what: "heap in MiB", load }, mebibytes(heapBytes));
+  const bytes = system.pids.flatMap((pid) => usageOf(pid)?.anonymousBytes ?? []);
+  if (bytes.length > 0) run.record(source, { what: "memory in MiB", load }, mebibytes(sum(bytes)));
 }

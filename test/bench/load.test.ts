@@ -72,13 +72,9 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-test("keys are used in turn or at random, and all of them are used", () => {
+test("keys are used in turn, and all of them are used", () => {
   const inTurn = new Keys({ keys: 5 });
   expect(new Set(Array.from({ length: 5 }, () => inTurn.next())).size).toBe(5);
-  const random = new Keys({ keys: 5, random: true });
-  const used = Array.from({ length: 500 }, () => random.next());
-  expect(new Set(used).size).toBe(5);
-  expect(used.slice(0, 250)).not.toEqual(used.slice(250));
 });
 
 describe("a closed loop", () => {

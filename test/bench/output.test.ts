@@ -17,16 +17,18 @@ describe("the command line", () => {
       plan: { sections: SECTIONS },
       isSummary: false,
     });
-    expect(optionsFrom("--only core,log --seconds 0.2 --entries 9,3,9".split(" "))).toMatchObject({
-      plan: {
-        ...DEFAULT,
-        sections: ["log", "core"],
-        measureMs: 200,
-        entries: [3, 9],
-        isBrief: false,
+    expect(optionsFrom("--only start,jobs --seconds 0.2 --entries 9,3,9".split(" "))).toMatchObject(
+      {
+        plan: {
+          ...DEFAULT,
+          sections: ["jobs", "start"],
+          measureMs: 200,
+          entries: [3, 9],
+          isBrief: false,
+        },
+        isSummary: false,
       },
-      isSummary: false,
-    });
+    );
   });
 
   test("--all runs only the sections that write and read keys in a running cluster", () => {
@@ -46,7 +48,7 @@ describe("the command line", () => {
     ["--fast", "--fast"],
     ["--rtt 0", "--rtt must be a whole number from 1 to 250, not 0"],
     ["--rtt 20ms", "not 20ms"],
-    ["--rtt 5 --only writes,ycsb", "members, values, not with ycsb"],
+    ["--rtt 5 --only writes,ycsb", "failover, failover-frozen, not with ycsb"],
     ["--endpoints a", '--endpoints must be host:port with a port from 1 to 65535, got "a"'],
     ["--endpoints=", 'got ""'],
     ["--endpoints a:1 --only failover", "writes, reads, latency, not with failover"],

@@ -73,7 +73,6 @@ test("the measurements of the default run with etcd and Redis take less than 90 
     stores: async () => [quorate],
     etcd: async () => [etcd],
     redis: async () => [redis],
-    bareLine: async () => [],
     ofEachBuild: async () => [quorate],
     stop: async () => undefined,
   } as unknown as Clusters;

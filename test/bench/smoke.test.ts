@@ -62,41 +62,26 @@ test("the default run prints one table, says how to get etcd and Redis, and writ
 });
 
 test.each([
-  "http",
   "locks",
   "jobs",
-  "watch",
-  "failover-busy",
   "failover-embed",
-  "elections",
   "overload",
-  "transfer",
   "single-jobs",
   "workflows",
   "service-jobs",
-  "embedded",
   "library",
-  "embedding",
   "service-reads",
   "ycsb",
-  "lifetimes",
   "commands",
-  "indexes",
-  "scans",
   "shop-queries",
   "shop-commands",
   "shop-mixed",
   "shop-instance",
   "shop-watches",
   "shop-migration",
-  "due",
-  "channels",
-  "default-reads",
   "adapters",
   "start",
   "footprint",
-  "verify",
-  "core",
 ])("the section %s is measured @nightly", async (name) => {
   const args = `--only ${name} --clients 4 --json`;
 
@@ -109,7 +94,7 @@ test.each([
 });
 
 test("another build is reached only through its package.json, and each build has two clusters @nightly", async () => {
-  const args = "--only log,store --entries 100 --json --against .";
+  const args = "--only writes,commands --clients 4 --json --against .";
 
   const { figures } = JSON.parse((await bench(await movedBuild(), args)).stdout) as Results;
 
@@ -118,9 +103,11 @@ test("another build is reached only through its package.json, and each build has
       .filter(({ system }) => system === name)
       .map(({ section, what }) => `${section} ${what}`);
   expect(rows("other build")).toEqual(rows("quorate"));
-  expect(rows("quorate")).toContain("log ms until it is open");
-  expect(rows("quorate")).toContain("store longest block in ms, receiving");
-  const signs = figures.map(({ clusters }) => clusters.flat().map(Math.sign).join());
+  expect(rows("quorate")).toContain("writes writes/s");
+  expect(rows("quorate")).toContain("commands single command: µs");
+  const signs = figures
+    .filter(({ isDetail }) => isDetail !== true)
+    .map(({ clusters }) => clusters.flat().map(Math.sign).join());
   expect(new Set(signs)).toEqual(new Set(["1,1"]));
 });
 
@@ -158,9 +145,11 @@ test("--against refuses a folder without quorate", async () => {
 
 test("figures are printed even if the HTML page cannot be written", async ({ skip }) => {
   skip(!existsSync("/dev/full"), "there is no device here that is always full");
-  await expect(bench(ROOT, "--only log --entries 100 --report /dev/full")).rejects.toMatchObject({
+  await expect(
+    bench(ROOT, "--only footprint --entries 100 --report /dev/full"),
+  ).rejects.toMatchObject({
     code: 2,
-    stdout: expect.stringContaining("writes/s, 100 entries") as string,
+    stdout: expect.stringContaining("MiB of a member, 100 keys") as string,
     stderr: expect.stringContaining("ENOSPC") as string,
   });
 });
@@ -179,7 +168,7 @@ test("a temporary folder that does not exist is refused at the start", async () 
 
 test("closing the terminal leaves no temporary folder", async () => {
   const folder = await newFolder();
-  const running = spawn(process.execPath, [PROGRAM, "bench", "--only", "members"], {
+  const running = spawn(process.execPath, [PROGRAM, "bench", "--only", "writes"], {
     cwd: folder,
     env: { ...process.env, TMPDIR: folder, PATH: "" },
     stdio: ["ignore", "ignore", "pipe"],

@@ -1,8 +1,7 @@
 // Load on etcd, lean enough not to be what is measured: plain gRPC stubs without the client's retries, several connections.
 //
 // It is spoken to as the benchmark's own load processes are: a job as a line of JSON on standard input, messages as
-// lines of JSON on standard output. It ends with its standard input. Arguments: the client addresses of the members. With
-// "watch" and a number of clients before them, these clients watch a key (watch.go).
+// lines of JSON on standard output. It ends with its standard input. Arguments: the client addresses of the members.
 //
 // Built with Debian's golang-go and golang-etcd-server-dev:
 //
@@ -19,7 +18,6 @@ import (
 	"math/bits"
 	"math/rand"
 	"os"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -40,7 +38,6 @@ type job struct {
 	WarmUpMs      float64 `json:"warmUpMs"`
 	MeasureMs     float64 `json:"measureMs"`
 	Keys          int64   `json:"keys"`
-	Random        bool    `json:"random"`
 	Operations    int64   `json:"operations"`
 	ByLockService bool    `json:"byLockService"`
 }
@@ -202,9 +199,6 @@ func (r *run) request(worker int) error {
 	}
 	client := r.load.clients[worker%len(r.load.clients)]
 	next := atomic.AddInt64(&r.nextKey, 1)
-	if r.Random {
-		next = rand.Int63()
-	}
 	key := r.keys[next%int64(len(r.keys))]
 	var err error
 	if r.Operation == "get" {
@@ -345,17 +339,6 @@ func (l *load) run(j job) (result, error) {
 }
 
 func main() {
-	if len(os.Args) > 2 && os.Args[1] == "watch" {
-		clients, err := strconv.Atoi(os.Args[2])
-		if err == nil {
-			err = watchKey(clients, os.Args[3:])
-		}
-		if err != nil {
-			tell(map[string]string{"type": "error", "message": err.Error()})
-			os.Exit(1)
-		}
-		return
-	}
 	l := &load{addresses: os.Args[1:]}
 	if _, err := leader(l.addresses); err != nil {
 		tell(map[string]string{"type": "error", "message": err.Error()})
