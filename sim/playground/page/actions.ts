@@ -1,6 +1,6 @@
 /** The buttons with which the visitor acts on the chosen node, and ends faults. */
 
-import { button, find, make, Rows, setText } from "../../../src/tools/dashboard/page/dom.ts";
+import { button, find, make, Rows, setText } from "./dom.ts";
 import type { Action } from "../../simulator/schedule/action.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
 import type { ActiveFault } from "../picture.ts";

@@ -1,6 +1,6 @@
 /** The card that explains the scene: the current step of a lesson, a bug with its changed lines, or free play. */
 
-import { find, findAs, make, setText } from "../../../src/tools/dashboard/page/dom.ts";
+import { find, findAs, make, setText } from "./dom.ts";
 import type { PageData } from "../engine-code.ts";
 import { LESSONS } from "../lessons.ts";
 import type { Lesson } from "../lessons.ts";

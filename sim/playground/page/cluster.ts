@@ -1,6 +1,6 @@
 /** Draws the nodes, their links and the messages in flight. */
 
-import { setText } from "../../../src/tools/dashboard/page/dom.ts";
+import { setText } from "./dom.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
 import type { Schedule } from "../../simulator/schedule/schedule.ts";
 import { plural } from "../../simulator/util/plural.ts";

@@ -1,7 +1,7 @@
 /** The script of the playground: connects the controls with the player, and draws the page. */
 
 import { messageOf } from "../../../src/raft/errors.ts";
-import { find, findAs, make, setText } from "../../../src/tools/dashboard/page/dom.ts";
+import { find, findAs, make, setText } from "./dom.ts";
 import { reportHtml } from "../../simulator/report/report.ts";
 import { BUGS } from "../bugs.ts";
 import type { PageData } from "../engine-code.ts";

@@ -1,6 +1,6 @@
 /** Draws the parts of the page that only show something: the logs, the last events, the checker's verdict and the time line. */
 
-import { find, make, setText } from "../../../src/tools/dashboard/page/dom.ts";
+import { find, make, setText } from "./dom.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
 import { termIn } from "../picture.ts";
 import type { Picture } from "../picture.ts";

@@ -3,8 +3,8 @@
 import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Job, JobLine, Queue } from "../api.ts";
-import { settings } from "./connection.ts";
-import { count } from "./dom.ts";
+import { settings } from "./connection.tsx";
+import { count } from "./format.ts";
 import { COUNTED, hindrancesOf, interval } from "./lists.tsx";
 import { Action, brief, capital, LinkedRow, linkWith, List, Panel, plural } from "./parts.tsx";
 import { Problem, route, Search, Time, useAnswer, usePages, visible } from "./parts.tsx";

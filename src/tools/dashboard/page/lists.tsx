@@ -1,8 +1,8 @@
 /** The list of all queues, and that of all schedules. */
 
 import type { Queue, Schedule } from "../api.ts";
-import { settings } from "./connection.ts";
-import { count } from "./dom.ts";
+import { settings } from "./connection.tsx";
+import { count } from "./format.ts";
 import { Action, brief, capital, LinkedRow, linkTo, List, plural } from "./parts.tsx";
 import { route, Search, Time, usePages } from "./parts.tsx";
 

@@ -1,22 +1,15 @@
 /** Shows the view that the fragment of the URL names, such as `#queues?queue=mail&state=dead`. */
 
 import { render } from "preact";
-import { useEffect } from "preact/hooks";
 import type { View } from "../api.ts";
-import { followCluster } from "./cluster.ts";
-import { settings } from "./connection.ts";
-import { find } from "./dom.ts";
+import { Cluster } from "./cluster.tsx";
+import { partOf, settings } from "./connection.tsx";
 import { QueueView } from "./jobs.tsx";
 import { Queues, Schedules } from "./lists.tsx";
 import { capital, route } from "./parts.tsx";
 import { Releases } from "./releases.tsx";
 import { Tables } from "./tables.tsx";
 import { Usage } from "./usage.tsx";
-
-function Cluster() {
-  useEffect(followCluster, []);
-  return null;
-}
 
 function contentOf(view: View) {
   const { queue } = route().fields;
@@ -36,8 +29,8 @@ function show(): void {
     </a>
   ));
   document.title = `${fields["queue"] ?? capital(view)} – quorate`;
-  render(tabs, find("header nav"));
-  render(contentOf(view), find("#view"));
+  render(tabs, partOf("header nav"));
+  render(contentOf(view), partOf("main"));
 }
 
 addEventListener("hashchange", show);

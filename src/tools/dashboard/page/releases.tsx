@@ -2,8 +2,8 @@
 
 import type { ComponentChild } from "preact";
 import type { Migration, Release } from "../api.ts";
-import { settings } from "./connection.ts";
-import { count } from "./dom.ts";
+import { settings } from "./connection.tsx";
+import { count } from "./format.ts";
 import { brief, linkTo, Problem, useAnswer, visible } from "./parts.tsx";
 
 const BADGES = { ready: "", starting: "running", held: "bad", silent: "warning" };

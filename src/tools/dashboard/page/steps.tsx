@@ -2,7 +2,7 @@
 
 import { SHOWN_STEPS } from "../api.ts";
 import type { Job, JobAddress, Step } from "../api.ts";
-import { count, duration } from "./dom.ts";
+import { count, duration } from "./format.ts";
 import { brief, linkTo, plural, Time, visible } from "./parts.tsx";
 
 /** Returns the style that places a period on the time line. */

@@ -2,8 +2,8 @@
 
 import { useState } from "preact/hooks";
 import type { Answers, Cell, Index, ShownKey } from "../api.ts";
-import { settings } from "./connection.ts";
-import { count, duration } from "./dom.ts";
+import { settings } from "./connection.tsx";
+import { count, duration } from "./format.ts";
 import {
   Action,
   brief,

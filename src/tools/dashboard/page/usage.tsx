@@ -1,7 +1,7 @@
 /** The calls of commands and queries, and the sizes of tables, indexes and queues. */
 
 import { useState } from "preact/hooks";
-import { count, list, milliseconds, size } from "./dom.ts";
+import { count, list, milliseconds, size } from "./format.ts";
 import { brief, Problem, useAnswer } from "./parts.tsx";
 
 /** A name, or a number with its text. */

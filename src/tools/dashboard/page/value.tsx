@@ -1,7 +1,7 @@
 /** Shows a value of any size, and lets the user edit one. */
 
 import { useMemo, useState } from "preact/hooks";
-import { count } from "./dom.ts";
+import { count } from "./format.ts";
 import { visible } from "./parts.tsx";
 
 /** A piece of the text of a value, and its class. */

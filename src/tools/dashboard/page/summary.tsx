@@ -1,27 +1,33 @@
-/** One sentence about the cluster, which an operator reads first, and the list of what has happened. */
+/** One sentence about the cluster, which an operator reads first. */
 
+import { useLayoutEffect } from "preact/hooks";
 import { leaderOf } from "../state.ts";
-import type { DashboardState, Member, Note, StateCheck } from "../state.ts";
-import { find, list, make, Rows, setText, timeOfDay } from "./dom.ts";
-import { isDiskAlmostFull } from "./members.ts";
+import type { DashboardState, Member, StateCheck } from "../state.ts";
+import { list } from "./format.ts";
+import { isDiskAlmostFull } from "./members.tsx";
 
-interface Summary {
+interface Sentence {
   readonly type: "good" | "warning" | "bad";
   /** The most important fact. */
   readonly title: string;
   readonly text: string;
 }
 
-export function showSummary({ members, check }: DashboardState): void {
+export function Summary({ members, check }: DashboardState) {
   const { type, title, text } = withCheck(summaryOf(members), check);
-  find("#summary").className = type;
-  setText(find("#summary strong"), title);
-  setText(find("#summary-text"), text);
-  document.title = `${title} – quorate`;
+  useLayoutEffect(() => void (document.title = `${title} – quorate`));
+  return (
+    <div id="summary" class={type} role="status">
+      <span class="sign" />
+      <p>
+        <strong>{title}</strong> <span id="summary-text">{text}</span>
+      </p>
+    </div>
+  );
 }
 
 /** Adds the result of the last comparison of the states. A difference is more important than the name of the leader. */
-function withCheck(summary: Summary, check: StateCheck | undefined): Summary {
+function withCheck(summary: Sentence, check: StateCheck | undefined): Sentence {
   if (check === undefined) return summary;
   const { outcome, differing, unchecked } = check;
   const time = new Date(check.time).toLocaleString("en-GB", {
@@ -44,7 +50,7 @@ function withCheck(summary: Summary, check: StateCheck | undefined): Summary {
   return { type: "bad", title, text };
 }
 
-function summaryOf(members: readonly Member[]): Summary {
+function summaryOf(members: readonly Member[]): Sentence {
   const voters = members.filter(({ kind }) => kind === "voter");
   if (voters.length === 0) return withoutCluster(members);
   const majority = Math.floor(voters.length / 2) + 1;
@@ -97,7 +103,7 @@ function describeReserve(voters: number): string {
   return `The cluster survives the failure of ${voters === 1 ? "one voter" : `${voters} voters`}.`;
 }
 
-function withoutCluster(members: readonly Member[]): Summary {
+function withoutCluster(members: readonly Member[]): Sentence {
   const isAnswered = members.some(({ state }) => state !== "silent");
   return isAnswered
     ? { type: "warning", title: "No cluster yet", text: "The members have not founded it." }
@@ -106,20 +112,4 @@ function withoutCluster(members: readonly Member[]): Summary {
         title: "No member answers",
         text: "Check the endpoints, and the secret or the certificates.",
       };
-}
-
-// The list of what has happened.
-
-const rows = new Rows<Note & { readonly agoMs: number }>(
-  find("#notes ol"),
-  ({ at, text }) => `${at} ${text}`,
-  ({ agoMs, text, type }) => {
-    const time = make("time", "", timeOfDay(agoMs));
-    return { element: make("li", type, make("span", "sign"), time, make("span", "", text)) };
-  },
-);
-
-export function showNotes({ notes, now }: DashboardState): void {
-  rows.show(notes.map((note) => ({ ...note, agoMs: now - note.at })));
-  find("#notes .empty").hidden = notes.length > 0;
 }

@@ -1,7 +1,7 @@
 /** The requests of the page, and the two lines that report on them: the state of the connection, and the outcome of the last change. */
 
+import { render } from "preact";
 import type { Answers, Change, Outcome, PageSettings } from "../api.ts";
-import { find, setText } from "./dom.ts";
 
 export type Fields = Readonly<Record<string, string | undefined>>;
 
@@ -16,6 +16,11 @@ const SUCCESS_MS = 6000;
 
 const changes = new EventTarget();
 let messageTimer = 0;
+
+/** Returns a part of `index.html`. */
+export function partOf(selector: string): HTMLElement {
+  return document.querySelector(selector) as HTMLElement;
+}
 
 /** Returns the answer to a question, or throws an error with the reason why there is none. */
 export async function ask<Name extends keyof Answers>(
@@ -108,16 +113,22 @@ async function send(query: string, options: RequestInit, doubt: string): Promise
 
 function showConnection(type: "live" | "lost", text: string): void {
   document.body.className = type;
-  setText(find("#connection"), text);
+  render(text, partOf("#connection"));
 }
 
 function showMessage(type: "good" | "bad", text: string): void {
-  const message = find("#message");
+  const hide = (): void => showMessage(type, "");
   clearTimeout(messageTimer);
-  message.className = type;
-  message.hidden = text === "";
-  setText(find("#message p"), text);
-  if (type === "good") messageTimer = setTimeout(() => (message.hidden = true), SUCCESS_MS);
+  if (type === "good" && text !== "") messageTimer = setTimeout(hide, SUCCESS_MS);
+  render(
+    <div id="message" class={type} role="alert" hidden={text === ""}>
+      <span class="sign" />
+      <p>{text}</p>
+      <button onClick={hide}>OK</button>
+    </div>,
+    partOf("#outcome"),
+  );
 }
 
-find("#message button").addEventListener("click", () => (find("#message").hidden = true));
+render("Connecting", partOf("#connection"));
+showMessage("good", "");
