@@ -1,4 +1,4 @@
-// Settings of `npm run reference`. TypeDoc takes the entry points from the `exports` of `package.json`. It needs the JavaScript API of
+// Settings of `npm run tool -- reference`. TypeDoc takes the entry points from the `exports` of `package.json`. It needs the JavaScript API of
 // TypeScript 6, which the compiler of this project lacks, so the script runs it with `npx`, and `npm ci` installs neither.
 
 import { posix } from "node:path";

@@ -31,7 +31,7 @@ jobs:
       # CI runs the slow tier only with Node 24.
       - run: npm run test:slow
       - run: npm run test:nightly
-      - run: npm run test:upgrade
+      - run: npm run test:separate -- acceptance/upgrade
       - run: .ci/nodes
 
   checks:
@@ -40,7 +40,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ["check:sqlite", "mutants -- --check"]
+        script: ["tool -- sqlite", "mutants -- --check"]
     steps:
       - uses: actions/checkout@v6
         with:

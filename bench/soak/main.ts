@@ -1,4 +1,4 @@
-/** `npm run soak -- [MINUTES]`: checks that services do not grow under a steady load, and shrink after a burst. Needs Linux. */
+/** `npm run tool -- soak [MINUTES]`: checks that services do not grow under a steady load, and shrink after a burst. Needs Linux. */
 
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";

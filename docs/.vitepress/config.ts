@@ -1,5 +1,5 @@
 /**
- * Settings of `npm run site`, which writes the site to `dist/site`. The script runs VitePress with `npx`, so `npm ci` does not install it.
+ * Settings of `npm run tool -- site`, which writes the site to `dist/site`. The script runs VitePress with `npx`, so `npm ci` does not install it.
  * All paths are relative to the root of the repository.
  */
 
@@ -34,7 +34,9 @@ const firstLinkOf = ({ link, items: [first] = [] }: Item): string | undefined =>
 function finish(base: string): void {
   cpSync("dist/bundles/playground.html", join(SITE, "playground.html"));
   const options = ["--out", join(SITE, "api"), "--titleLink", base];
-  execFileSync("npm", ["run", "--silent", "reference", "--", ...options], { stdio: "inherit" });
+  execFileSync("npm", ["run", "--silent", "tool", "--", "reference", ...options], {
+    stdio: "inherit",
+  });
   forbidOtherHosts(SITE);
   const problems = problemsOf(SITE, base);
   if (problems.length > 0) throw new Error(`The site is broken:\n${problems.join("\n")}`);

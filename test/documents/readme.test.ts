@@ -676,6 +676,13 @@ test("all npm scripts in the documents exist", () => {
   );
 });
 
+test("all tools in the documents exist", () => {
+  const texts = documents.map(textOf).join("\n");
+  const named = [...texts.matchAll(/npm run tool -- ([a-z-]+)/g)].map(([, name]) => name);
+  const known = textOf("scripts/tool.mjs").match(/(?<=^ {2}"?)[a-z-]+(?="?: \[)/gm);
+  expect(new Set(named)).toEqual(new Set(known));
+});
+
 test("the table of entry points matches the exports of the package", async () => {
   const [table = ""] = textOf("docs/reference/setups.md").split("## Loading the package");
   const rows = [...table.matchAll(/^\| `(quorate[^`]*)` \| (.*) \|$/gm)];

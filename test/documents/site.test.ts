@@ -1,4 +1,4 @@
-/** Tests the index of the documents, and the check that `npm run site` makes of its result. */
+/** Tests the index of the documents, and the check that `npm run tool -- site` makes of its result. */
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,5 +1,5 @@
 /**
- * `npm run formats:record` records the formats of this build in the folder whose name is the version in `package.json`. Until this version is
+ * `npm run tool -- record-formats` records the formats of this build in the folder whose name is the version in `package.json`. Until this version is
  * released, it replaces an earlier recording.
  */
 

@@ -265,7 +265,7 @@ describe("the formats that are too small for a recording", () => {
   });
 });
 
-describe("the recordings are complete (if not, run npm run formats:record)", () => {
+describe("the recordings are complete (if not, run npm run tool -- record-formats)", () => {
   const recordings = versions.map(recordingOf);
 
   test("the version in package.json has a recording and a section in the changelog", () => {

@@ -168,7 +168,7 @@ test("a wrong option ends a program with exit code 2, what is expected, and a hi
     expect(failure).toMatchObject({ code: 2, stdout: "" });
     const { stderr } = failure as { readonly stderr: string };
     expect(stderr).toContain(sentence);
-    expect(stderr).toMatch(/\nTry "npm run (sim|explore|mutants|bench) -- --help"\.\n$/);
+    expect(stderr).toMatch(/\nTry "npm run ((sim|mutants|bench) --|tool -- explore) --help"\.\n$/);
     expect(stderr.trimEnd().split("\n")).toHaveLength(2);
   }
 });
@@ -211,6 +211,6 @@ test("a full disk ends a single run with a message instead of a stack", async ()
 test("--help prints the usage of the simulator, the mutants and the benchmark", async () => {
   for (const file of ["main.js", "tools/mutants/main.js", "../bench/main.js"]) {
     const { stdout } = await run(process.execPath, [built(file), "--help"]);
-    expect(stdout).toMatch(/npm run (sim|explore|mutants|bench) -- \[options\]/);
+    expect(stdout).toMatch(/npm run (sim|mutants|bench) -- \[options\]/);
   }
 });

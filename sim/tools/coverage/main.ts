@@ -1,5 +1,5 @@
 /**
- * `npm run coverage`: runs a batch of seeds, and prints how much of `src` it has run. Exits with 1 if a property is violated, and with 2
+ * `npm run tool -- coverage`: runs a batch of seeds, and prints how much of `src` it has run. Exits with 1 if a property is violated, and with 2
  * if an option is invalid.
  */
 
@@ -13,7 +13,7 @@ import { gapsIn, linesOf } from "./lines.ts";
 import type { Line, Range } from "./lines.ts";
 import { canBeSimulated } from "./scope.ts";
 
-const USAGE = `usage: npm run coverage -- [--lines] [options of npm run sim]
+const USAGE = `usage: npm run tool -- coverage [--lines] [options of npm run sim]
 
 Runs 40 seeds of the profile default and 40 of members, unless --runs or --profile say otherwise.
 Prints for each folder of src how many of the lines that can be simulated have run.

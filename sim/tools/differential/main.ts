@@ -1,5 +1,5 @@
 /**
- * `npm run differential`: applies one log of odd commands on members that differ in everything else, and compares their results and their
+ * `npm run tool -- differential`: applies one log of odd commands on members that differ in everything else, and compares their results and their
  * records byte by byte. Exit code 0: all are equal; 1: they differ, or a member has failed; 2: bad usage.
  */
 
@@ -14,7 +14,7 @@ import { parseInteger } from "../../simulator/util/parse-integer.ts";
 import { scratchFolder } from "../../simulator/util/scratch.ts";
 import type { Habits, Task } from "./member.ts";
 
-const USAGE = `usage: npm run differential -- [options]
+const USAGE = `usage: npm run tool -- differential [options]
 
   --seed N      the seed of the log (1)
   --commands N  the length of the log (2000)
@@ -75,7 +75,7 @@ async function main(args: readonly string[]): Promise<number> {
     }
   } catch (error) {
     print(
-      `${messageOf(error)}\nRepeat it with: npm run differential -- --seed ${seed} --commands ${commands} --every ${every}`,
+      `${messageOf(error)}\nRepeat it with: npm run tool -- differential --seed ${seed} --commands ${commands} --every ${every}`,
     );
     return 1;
   }

@@ -1,5 +1,5 @@
 /**
- * `npm run explore`: explores all states that a few servers can reach within bounds. Exit code 0: no property was
+ * `npm run tool -- explore`: explores all states that a few servers can reach within bounds. Exit code 0: no property was
  * violated; 1: a property was violated, and the output shows the shortest path to it; 2: bad usage.
  */
 
@@ -12,7 +12,7 @@ import { exploreFounding } from "./founding.ts";
 import { storyOf } from "./story.ts";
 import type { Setup } from "./beginning.ts";
 
-const USAGE = `usage: npm run explore -- [options]
+const USAGE = `usage: npm run tool -- explore [options]
 
   --nodes N        number of nodes, 2 to 4 (3)
   --timeouts N     election timeouts of all nodes together (2)
@@ -66,7 +66,7 @@ function main(args: readonly string[]): number {
     if (args.includes("--founding")) return mainOfFounding(args);
     options = optionsFrom(args);
   } catch (error) {
-    process.stderr.write(`${messageOf(error)}\nTry "npm run explore -- --help".\n`);
+    process.stderr.write(`${messageOf(error)}\nTry "npm run tool -- explore --help".\n`);
     return 2;
   }
   const begin = performance.now();

@@ -32,7 +32,7 @@ const USAGE = `usage: npm run mutants -- [options]
   --seconds N     maximum real time per mutant (1800)
   --workers N     number of threads (${DEFAULT_WORKERS})
   --no-assertions without the assertions of the core and the storage, so that only the simulator's checks find bugs
-  --explore       run only mutants of the core, with the model checker (npm run explore) instead of seeds
+  --explore       run only mutants of the core, with the model checker (npm run tool -- explore) instead of seeds
   --shrink N      seconds to shrink the run of each mutant that was found; 0: do not shrink (0)
   --json          print one JSON object per mutant, then a summary
 `;

@@ -16,7 +16,7 @@ const MIB = 2 ** 20;
 
 /**
  * Default heap limit. With a limit of several GiB, V8 lets a heap grow to four times its live size between full collections. With this
- * limit, the heap grows to less than twice its live size. The worst attack in `npm run test:memory` needs a fifth of this limit.
+ * limit, the heap grows to less than twice its live size. The worst attack in `npm run test:separate -- acceptance/memory` needs a fifth of this limit.
  */
 const DEFAULT_BYTES = 1000 * MIB;
 

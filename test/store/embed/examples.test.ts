@@ -1,4 +1,4 @@
-/** Runs `examples/first` and the Fastify example. The tests with faults and with pm2 are a part of `npm run acceptance`. */
+/** Runs `examples/first` and the Fastify example. The tests with faults and with pm2 are a part of `npm run tool -- acceptance`. */
 
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";

@@ -1,4 +1,4 @@
-/** Compares the Python programs of the guide with their files, which `npm run acceptance` runs. */
+/** Compares the Python programs of the guide with their files, which `npm run tool -- acceptance` runs. */
 
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";

@@ -17,7 +17,7 @@ import { serve } from "./serve.ts";
 import { seed } from "../../support/seed.ts";
 
 /**
- * `MINUTES=10 npm run acceptance` runs for 10 minutes. `SEED=...` repeats the order of the faults, but not the timing of the processes.
+ * `MINUTES=10 npm run tool -- acceptance` runs for 10 minutes. `SEED=...` repeats the order of the faults, but not the timing of the processes.
  */
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 const isLong = longMs > 0;

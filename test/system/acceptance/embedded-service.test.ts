@@ -1,6 +1,6 @@
 /**
  * Disturbs real processes of the Fastify example while outside clients reserve seats. The tests take minutes and install pm2 from the npm
- * registry, so only `npm run acceptance` runs them.
+ * registry, so only `npm run tool -- acceptance` runs them.
  */
 
 import assert from "node:assert/strict";

@@ -2,8 +2,8 @@
  * Attacks members that have a heap of 256 MiB with each command and query, with the largest input that the limits allow. Each member must
  * survive, also when it is killed afterwards and applies its log again. Prints the peaks of its memory.
  *
- *     npm run test:memory                     takes over an hour, and needs 10 GB on the disk
- *     npm run test:memory -- -t leases        only some of the attacks
+ *     npm run test:separate -- acceptance/memory             takes over an hour, and needs 10 GB on the disk
+ *     npm run test:separate -- acceptance/memory -t leases   only some of the attacks
  */
 
 import assert from "node:assert/strict";

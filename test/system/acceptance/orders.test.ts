@@ -20,7 +20,7 @@ import { serve } from "./serve.ts";
 import { seed } from "../../support/seed.ts";
 
 /**
- * `MINUTES=10 npm run acceptance` repeats everything for 10 minutes, with more orders. `SEED=...` chooses the same processes to kill, but does
+ * `MINUTES=10 npm run tool -- acceptance` repeats everything for 10 minutes, with more orders. `SEED=...` chooses the same processes to kill, but does
  * not repeat the timing.
  */
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);

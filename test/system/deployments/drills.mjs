@@ -1,5 +1,5 @@
 /**
- * Takes a cluster with `discover` through one accident after the other: `npm run check:healing -- [PATTERN FOR TITLES]`. Each drill begins
+ * Takes a cluster with `discover` through one accident after the other: `npm run tool -- healing [PATTERN FOR TITLES]`. Each drill begins
  * with five instances under load. See `platform.mjs`.
  */
 

@@ -1,4 +1,4 @@
-/** Replaces all instances of a service again and again: `npm run check:deployments -- [DEPLOYMENTS]`. See `platform.mjs`. */
+/** Replaces all instances of a service again and again: `npm run tool -- deployments [DEPLOYMENTS]`. See `platform.mjs`. */
 
 import assert from "node:assert/strict";
 import * as platform from "./platform.mjs";

@@ -1,6 +1,6 @@
 /**
  * Plays a platform for real processes. Each instance has a host name, a network namespace, an address and a folder of its own, and finds
- * the others through dnsmasq. Needs root, `ip` and `dnsmasq`. The scripts of the package start it in namespaces of their own, so it leaves
+ * the others through dnsmasq. Needs root, `ip` and `dnsmasq`. `npm run tool` starts it in namespaces of their own, so it leaves
  * the machine unchanged. `LOGS=1` shows the logs of the instances.
  */
 
@@ -22,7 +22,7 @@ const pathOf = (path) => fileURLToPath(new URL(path, import.meta.url));
 export const shell = (command) => execFileSync("sh", ["-ec", command], { stdio: "inherit" });
 
 const [own, outer] = ["self", process.ppid].map((id) => readlinkSync(`/proc/${id}/ns/mnt`));
-assert.notEqual(own, outer, "start this check with its script in package.json");
+assert.notEqual(own, outer, "start this check with npm run tool");
 export const folder = mkdtempSync(join(tmpdir(), "quorate-deployments-"));
 const [hosts, resolver] = ["hosts", "resolv.conf"].map((name) => join(folder, name));
 writeFileSync(hosts, "");

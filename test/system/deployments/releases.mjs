@@ -1,5 +1,5 @@
 /**
- * Deploys, withdraws and rolls back edits of `bank.mjs` under load: `npm run check:releases -- [PATTERN FOR TITLES]`. Each drill gets a new
+ * Deploys, withdraws and rolls back edits of `bank.mjs` under load: `npm run tool -- releases [PATTERN FOR TITLES]`. Each drill gets a new
  * cluster of three instances, and no order may fail in it. See `platform.mjs`.
  */
 

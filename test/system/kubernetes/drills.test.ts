@@ -1,8 +1,8 @@
 /**
  * Runs the files of `deploy` on real kubelets, with the commands of `docs/guides/kubernetes.md`, while a client writes and holds a lock.
  *
- *     npm run check:kubernetes                    sets up a cluster with cluster.sh, and removes it again
- *     npm run check:kubernetes -- -t drain        runs one drill
+ *     npm run test:separate -- system/kubernetes            sets up a cluster with cluster.sh, and removes it again
+ *     npm run test:separate -- system/kubernetes -t drain   runs one drill
  *
  * If you interrupt it, the cluster keeps running: `cluster.sh down FOLDER` removes it, with the folder that the check has printed.
  *
@@ -314,7 +314,7 @@ drill("a restored backup has all writes from before the backup", async (pods, co
   expect(restored).toBeLessThan(acknowledged);
 });
 
-// Both tags have this build. `npm run test:upgrade` tests members of different builds.
+// Both tags have this build. `npm run test:separate -- acceptance/upgrade` tests members of different builds.
 describe("the pods run an image with an earlier tag", () => {
   beforeAll(async () => {
     await Promise.all(installations.map((each) => each.remove()));

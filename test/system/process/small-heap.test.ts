@@ -1,4 +1,4 @@
-/** Tests members in processes with a heap of 256 MiB. `npm run test:memory` has many more attacks. */
+/** Tests members in processes with a heap of 256 MiB. `npm run test:separate -- acceptance/memory` has many more attacks. */
 // @module-tag slow
 
 import { expect, test } from "vitest";

@@ -17,7 +17,7 @@ import type { Store } from "./support.ts";
 import { seed } from "../../../support/seed.ts";
 
 /**
- * `MINUTES=10 npm run acceptance -- -t "Python and Node"` runs each test for 10 minutes. `SEED=...` repeats the order of the faults, but not
+ * `MINUTES=10 npm run tool -- acceptance -t "Python and Node"` runs each test for 10 minutes. `SEED=...` repeats the order of the faults, but not
  * the timing of the processes.
  */
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);

@@ -1,4 +1,4 @@
-/** Starts `quorate http`, nginx and Python programs. Only `npm run acceptance` runs the tests of this folder. */
+/** Starts `quorate http`, nginx and Python programs. Only `npm run tool -- acceptance` runs the tests of this folder. */
 
 import { spawn, spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
