@@ -118,7 +118,7 @@ export interface LockList {
 }
 
 /** A transaction of two-phase commit that is decided, but not finished. */
-export interface UnfinishedTransaction {
+interface UnfinishedTransaction {
   readonly id: string;
   readonly name: string;
   /** The sources that it waits for. */
