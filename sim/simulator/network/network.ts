@@ -7,7 +7,7 @@
 import type { NodeId } from "../../../src/raft/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 import { decodeMessage, encodeMessage } from "../../../src/raft/transport/messages.ts";
-import { nameIn } from "../../../src/raft/transport/peers.ts";
+import { nameIn } from "../../../src/raft/util/address.ts";
 import type {
   Connection,
   Peer,

@@ -29,7 +29,7 @@ import { frameOf, type Frame } from "./frame.ts";
 import type { FrameSocket } from "./frame-socket.ts";
 import { WIRE_VERSION } from "./messages.ts";
 import type { Introduced, TcpContext } from "./peer-link.ts";
-import { nameIn, wrongCluster } from "./peers.ts";
+import { nameIn, wrongCluster } from "../util/address.ts";
 import { wrongNode } from "./authentication.ts";
 import { KEEP_ALIVE_MS } from "./frame-socket.ts";
 import type { Origin } from "./tcp-server.ts";

@@ -15,7 +15,7 @@ import { RaftError } from "../errors.ts";
 import { clockMethods, systemClock } from "../interfaces/clock.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { anyFunction, checkOptions, hasMethods, type Rules } from "../util/check-options.ts";
-import { connectAborted, nameIn, wrongCluster } from "./peers.ts";
+import { connectAborted, nameIn, wrongCluster } from "../util/address.ts";
 import { LogOnce } from "../util/logging.ts";
 import { decodeMessage, encodeMessage } from "./messages.ts";
 import { KEEP_ALIVE_MS } from "./frame-socket.ts";

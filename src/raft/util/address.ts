@@ -1,7 +1,10 @@
-/** Network addresses as text: `host:port`, with an IPv6 host in brackets. */
+/** The addresses and names of members, and the errors of all transports when an address does not lead to the wanted member. */
 
 import { isIPv6 } from "node:net";
 import { rejection } from "../errors.ts";
+import type { NodeId } from "../core/types.ts";
+import { RaftError } from "../errors.ts";
+import type { PeerRefusal, TransportContext } from "../interfaces/transport.ts";
 
 export interface Address {
   /** A name, an IPv4 address, or an IPv6 address without its brackets. */
@@ -51,3 +54,23 @@ export function isLoopback(host: string): boolean {
 
 /** Prefix of a `relayTo` that asks for a specific member instead of the leader. Names never contain a slash. */
 export const TO_MEMBER = "member/";
+
+/** Returns the name in a full id such as `n1/6f2a91c0`. Returns a text without a store id unchanged. */
+export function nameIn(id: NodeId): string {
+  const end = id.lastIndexOf("/");
+  return end === -1 ? id : id.slice(0, end);
+}
+
+/** Returns the refusal for a caller that expects the cluster `expected`, while this member belongs to a different cluster. */
+export function wrongCluster(
+  { name, clusterId }: Pick<TransportContext, "name" | "clusterId">,
+  expected: string | undefined,
+): PeerRefusal {
+  const reason = `${name} belongs to cluster ${clusterId}, not ${expected}`;
+  return { code: "RAFT_WRONG_CLUSTER", reason };
+}
+
+export function connectAborted(address: string, { reason }: AbortSignal): RaftError {
+  const problem = `the attempt to connect to ${address} was aborted`;
+  return new RaftError("RAFT_ABORTED", problem, { cause: reason });
+}
