@@ -114,13 +114,11 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
   #sceneOf(operation: KeyOperation): Scene {
     const { configuration, excuses } = this.#ghost;
     this.#machines.follow();
+    const isPresent = (operation.cluster ?? "") === configuration?.clusterUid;
     return {
       operation,
       model: this.#machines.model,
-      get isPresent() {
-        const { cluster = "" } = operation;
-        return cluster === configuration?.clusterUid || !excuses.allow("newCluster");
-      },
+      isExcused: () => !isPresent && excuses.allow("newCluster"),
       excuses,
       report: (property, text) => this.#report(operation, property, text),
       checksOf: (type) => {

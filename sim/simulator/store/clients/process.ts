@@ -33,8 +33,8 @@ export type StepCheck = (scene: Scene) => void;
 export interface Scene {
   readonly operation: ClientOperation;
   readonly model: Model;
-  /** Whether the client has used only this cluster. The model describes no other one. Reading `false` counts as an excuse. */
-  readonly isPresent: boolean;
+  /** Returns whether the client has used another cluster, which the model does not describe. Ask only when a check needs this excuse. */
+  readonly isExcused: () => boolean;
   readonly excuses: Excuses;
   /** Reports a violation by the client, unless `text` is `undefined`. */
   readonly report: (property: string, text: string | undefined) => void;
@@ -111,12 +111,15 @@ export function broken(property: string, answer: string): Step {
   return says(answer, ({ report }) => report(property, answer));
 }
 
-/** Returns a check that compares a claim with the model. It is skipped if the client has used another cluster. */
+/** Returns a check that compares a claim with the model. It may fail if the client has used another cluster. */
 export function inModel(
   property: string,
   problemIn: (scene: Scene) => string | undefined,
 ): StepCheck {
-  return (scene) => scene.report(property, scene.isPresent ? problemIn(scene) : undefined);
+  return (scene) => {
+    const problem = problemIn(scene);
+    if (problem !== undefined && !scene.isExcused()) scene.report(property, problem);
+  };
 }
 
 /** Throws an error again, unless a fault can have caused it. */

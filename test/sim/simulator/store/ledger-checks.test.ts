@@ -69,7 +69,8 @@ function commitRun(run: Run, without?: "write" | "job" | "receipt"): void {
 function begin(): (ledger: LedgerAnswer) => void {
   const operation = { id: 1, client: 0, type: "ledger" } as KeyOperation;
   checks.onInvoke(operation);
-  return (ledger) => checks.onAnswer(ledger, { operation, isPresent: true } as unknown as Scene);
+  return (ledger) =>
+    checks.onAnswer(ledger, { operation, isExcused: () => false } as unknown as Scene);
 }
 
 test("a command that returns the run that has taken effect is correct", () => {

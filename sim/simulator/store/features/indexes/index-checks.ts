@@ -119,21 +119,21 @@ export class IndexChecks {
   }
 
   /** Checks a claim that must be true at some moment of an operation. */
-  onClaim({ operation, isPresent, report }: Scene, isTrue: (state: State) => boolean): void {
+  onClaim({ operation, isExcused, report }: Scene, isTrue: (state: State) => boolean): void {
     const first = this.#atStart.get(operation.id) ?? 0;
     // Until a new cluster has committed an entry, a service can still read from the one that it replaces.
-    if (!isPresent || first === 0 || this.#states.slice(first).some(isTrue)) return;
+    if (first === 0 || this.#states.slice(first).some(isTrue) || isExcused()) return;
     report(
       "correct-index-reads",
       `${operation.call} ${operation.answer}, which is true at no index from ${first} on`,
     );
   }
 
-  onWritten({ isPresent, report }: Scene, id: string, isRejected: boolean): void {
+  onWritten({ isExcused, report }: Scene, id: string, isRejected: boolean): void {
     if (isRejected) this.#rejected.add(id);
     if (isRejected && this.#taken.has(id))
       report("correct-results", `is rejected, but ${id} has taken effect`);
-    if (!isRejected && isPresent && !this.#taken.has(id))
+    if (!isRejected && !this.#taken.has(id) && !isExcused())
       report("correct-results", `is acknowledged, but ${id} has not taken effect`);
   }
 

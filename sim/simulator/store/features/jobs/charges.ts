@@ -55,8 +55,9 @@ export async function order(process: Process, signal: AbortSignal): Promise<void
 export function chargeHandler({ clock, rng, note }: Process): JobHandler<JobData> {
   return async ({ id, idempotencyKey, signal }) => {
     // A cluster that replaces this one can have lost the job, so each cluster has its own provider.
-    const check = inModel("one-idempotency-key", ({ checksOf }) =>
-      checksOf(Provider).charge(id, idempotencyKey),
+    // The provider must not remember the key from another cluster.
+    const check = inModel("one-idempotency-key", ({ checksOf, isExcused }) =>
+      isExcused() ? undefined : checksOf(Provider).charge(id, idempotencyKey),
     );
     note(says(`charges ${id}`, check));
     await pause(clock, rng.below(200), signal);

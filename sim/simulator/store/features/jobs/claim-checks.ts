@@ -93,8 +93,8 @@ export class ClaimChecks {
     this.#handlers.delete(handler);
   }
 
-  onHandlerBegin(handler: RunningHandler, { operation: { client }, isPresent }: Scene): void {
-    if (!isPresent) return;
+  onHandlerBegin(handler: RunningHandler, { operation: { client }, isExcused }: Scene): void {
+    if (isExcused()) return;
     const isLeased = ({ leases }: RunningHandler): boolean =>
       leases.length > 0 && leases.every((lease) => this.#hasLease(lease));
     const overlaps = [...this.#handlers].some((each) => each.key === handler.key && isLeased(each));

@@ -70,7 +70,7 @@ export class LedgerChecks {
     this.#checkJobs();
   }
 
-  onAnswer({ seen, returned, rejected }: LedgerAnswer, { operation, isPresent }: Scene): void {
+  onAnswer({ seen, returned, rejected }: LedgerAnswer, { operation, isExcused }: Scene): void {
     const { id, client, call, answer } = operation;
     const first = this.#atStart.get(id) ?? 0;
     const report = (property: string, text: string): void =>
@@ -80,24 +80,22 @@ export class LedgerChecks {
       this.#rejected.add(rejected);
       if (this.#effects.has(rejected)) report("atomic-commands", "it has taken effect");
     }
-    // The history only describes the present cluster.
-    if (!isPresent) return;
     if (returned !== undefined) {
       const effect = this.#effects.get(returned.id)?.run;
-      if (!deepEqual(effect, hasEffect(returned) ? returned : undefined))
+      if (!deepEqual(effect, hasEffect(returned) ? returned : undefined) && !isExcused())
         report(
           "atomic-commands",
           `the run that has taken effect is ${JSON.stringify(effect) ?? "missing"}`,
         );
     }
-    if (seen === undefined) return;
+    if (seen === undefined || this.#wasTrueSince(first, seen) || isExcused()) return;
     const { [VERSION_CELL]: version, ...cells } = seen;
     if (!this.#wasTrueSince(first, cells))
       report(
         "serializable-commands",
         `the store had these values at no index from ${first} to ${this.#scanned}`,
       );
-    else if (!this.#wasTrueSince(first, seen))
+    else
       report(
         "answers-by-current-release",
         `version ${version} was not in force while the store had these values`,

@@ -39,12 +39,12 @@ export class TwoPhaseChecks {
     }
   }
 
-  onNews(type: News, orders: readonly Order[], isPresent: boolean): void {
+  onNews(type: News, orders: readonly Order[], isExcused: () => boolean): void {
     this.onCommit();
     for (const order of orders) {
       this.#orders.add(order);
       this.#check(order);
-      if (type === "changed" || !isPresent || !this.#hasBegunHere(order)) continue;
+      if (type === "changed" || !this.#hasBegunHere(order) || isExcused()) continue;
       if (type === "given-up") this.#report("two-phase-resolves", order, "is left to an operator");
       else if ([...order.states.values()].includes("prepared"))
         this.#report("two-phase-resolves", order, "stays prepared after the faults");

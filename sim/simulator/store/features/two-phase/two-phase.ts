@@ -143,7 +143,7 @@ function ordersOf(
 }
 
 function about(orders: readonly Order[], text: string, news: News = "changed"): Step {
-  return says(text, ({ checksOf, isPresent }) =>
-    checksOf(TwoPhaseChecks).onNews(news, orders, isPresent),
+  return says(text, ({ checksOf, isExcused }) =>
+    checksOf(TwoPhaseChecks).onNews(news, orders, isExcused),
   );
 }
