@@ -121,8 +121,14 @@ test("the README's program for Raft alone prints what its comment says @smoke", 
   expect(readme).toContain(`state.total));    // ${output.trim()}, next time`);
 });
 
+test("the README's scenario prints what its comment says @smoke", async () => {
+  const output = await outputInFolder(programsIn(readme)[2] ?? "");
+  expect(readme).toMatch(new RegExp(`next\\.propose\\(2\\)\\); +// ${output.trim()}\n`));
+});
+
 test("each row of figures in the README is a part of a row on the page of figures", () => {
-  const rows = (readme.match(/^\|.*/gm) ?? []).slice(2);
+  // The first two lines of a table are its head.
+  const rows = readme.match(/(?<=^\|.*\n\|.*\n)\|.*/gm) ?? [];
   expect(rows).not.toEqual([]);
   const guide = textOf("docs/reference/figures.md").replaceAll(/ +/g, " ");
   for (const row of rows) {
