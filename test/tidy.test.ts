@@ -61,21 +61,27 @@ interface Row {
 const quoted = (text = ""): string[] =>
   [...text.matchAll(/`([^`]+)`/g)].map(([, name = ""]) => name);
 
-/** Reads the tables of folders in a README. Their last column says what each folder may import. */
+const BASE = "`codec/`, `util/`, `interfaces/`, types of `core/`";
+
+/** Reads the tables of folders in a README, from the top layer down. Their last column says what each folder may import. */
 function layoutOf(folder: string): readonly Row[] {
   const readme = readFileSync(join(root, folder, "README.md"), "utf8");
-  return [...readme.matchAll(/^\| folder \|.*\n\|[-|]+\n((?:\|.*\n)+)/gm)]
+  const rows = [...readme.matchAll(/^\| folder \|.*\n\|[-|]+\n((?:\|.*\n)+)/gm)]
     .flatMap(([, table = ""]) => table.trimEnd().split("\n"))
     .map((line) => line.split("|").map((cell) => cell.trim()))
     .map(([, names, , , allowed = ""]) => {
-      const [values, types] = allowed.split("types of ");
+      const [values, types] = allowed.replace("the base", BASE).split("types of ");
+      // A folder of `raft/` or `store/` names its neighbours without that part.
+      const [part = ""] = /(?<=^`)(?:raft|store)\//.exec(names ?? "") ?? [];
+      const whole = (name: string): string => (name.startsWith("raft/") ? name : part + name);
       return {
         names: quoted(names),
-        mayImport: quoted(values),
-        mayImportTypes: quoted(types),
+        mayImport: quoted(values).map(whole),
+        mayImportTypes: quoted(types).map(whole),
         mayImportEntryPoints: allowed.includes("the entry points"),
       };
     });
+  return folder === "src" ? rows.toReversed() : rows;
 }
 
 describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) => {
@@ -96,7 +102,7 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
     );
   });
 
-  test("the table of folders allows imports only from folders further down", () => {
+  test("the table of folders allows imports only from lower layers", () => {
     const wrong = rows.flatMap(({ names, mayImport, mayImportTypes }, at) =>
       [...mayImport, ...mayImportTypes]
         .filter(
@@ -166,12 +172,12 @@ test("the store uses of Raft only public names, codecs, helpers, and exactly the
   expect([...new Set(used)].toSorted()).toEqual(namesOf(["src/raft/extensions.ts"]).toSorted());
 });
 
-test("Raft has no word of the store, except in node/ and interfaces/", () => {
+test("Raft has no word of the store", () => {
   const words =
     /\b(?:jobs|workflows?|embed(?:ded)?|two-phase|key-value store|for a lock|a release)\b|quorate\/kv/gi;
-  const wrong = sourcesIn("src/raft")
-    .filter(({ path }) => !/^src\/raft\/(?:node|interfaces)\//.test(path))
-    .flatMap(({ path, text }) => (text.match(words) ?? []).map((word) => `${path}: ${word}`));
+  const wrong = sourcesIn("src/raft").flatMap(({ path, text }) =>
+    (text.match(words) ?? []).map((word) => `${path}: ${word}`),
+  );
   expect(wrong).toEqual([]);
 });
 
