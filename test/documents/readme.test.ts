@@ -87,6 +87,18 @@ test("the README has at most 900 words", () => {
   expect(wordsIn(readme)).toBeLessThanOrEqual(900);
 });
 
+test("the prose of the documents wraps at about 100 columns", () => {
+  const long = documents.flatMap((document) =>
+    textOf(document)
+      // Code, tables, images and the targets of links cannot wrap.
+      .replaceAll(/```[^]*?```|^ *(?:\||!\[|<|#).*|\]\([^)]*\)|`[^`\n]{60,}`/gm, "")
+      .split("\n")
+      .filter((line) => line.length > 110)
+      .map((line) => `${document}: ${line}`),
+  );
+  expect(long).toEqual([]);
+});
+
 test("each guide has at most 800 words outside of its code and tables", () => {
   const long = filesIn("docs/guides").filter(
     (path) => wordsIn(textOf(path).replaceAll(/```[^]*?```|^\|.*/gm, "")) > 800,
