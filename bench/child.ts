@@ -1,7 +1,6 @@
 /** Child processes of the benchmark. They exchange lines of JSON with it, and end when their standard input is closed. */
 
-import { spawn } from "node:child_process";
-import type { ChildProcess, SpawnOptions } from "node:child_process";
+import { spawn, type ChildProcess, type SpawnOptions } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { createInterface } from "node:readline";
 import { programPath } from "./files.ts";

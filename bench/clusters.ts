@@ -1,12 +1,9 @@
 /** Starts and stops the clusters of a run: those of quorate, and those that it is compared with. */
 
 import { findPostgres } from "./dbos/postgres.ts";
-import { EtcdSystem } from "./etcd/cluster.ts";
-import type { EtcdTools } from "./etcd/cluster.ts";
-import { installCommand } from "./libraries.ts";
-import type { Library } from "./libraries.ts";
-import { THIS_BUILD } from "./quorate/build.ts";
-import type { Build } from "./quorate/build.ts";
+import { EtcdSystem, type EtcdTools } from "./etcd/cluster.ts";
+import { installCommand, type Library } from "./libraries.ts";
+import { THIS_BUILD, type Build } from "./quorate/build.ts";
 import { QuorateSystem } from "./quorate/cluster.ts";
 import { EmbeddedSystem } from "./quorate/embedded-cluster.ts";
 import { RedisSystem } from "./redis/server.ts";

@@ -1,8 +1,7 @@
 /** A relay on loopback that delays all bytes in both directions. */
 
 import { once } from "node:events";
-import { connect, createServer } from "node:net";
-import type { AddressInfo, Socket } from "node:net";
+import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 
 /** The addresses of a member. */
 export interface Place {

@@ -1,8 +1,7 @@
 /** The result of one measurement: the figures of the load, and the resources that it took. */
 
 import type { LoadResult } from "./load/job.ts";
-import { othersCores } from "./process-usage.ts";
-import type { Busyness, ProcessUsage } from "./process-usage.ts";
+import { othersCores, type Busyness, type ProcessUsage } from "./process-usage.ts";
 import { sum } from "./statistics.ts";
 
 /** Resources are `undefined` if the operating system does not report them. */

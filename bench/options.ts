@@ -9,8 +9,7 @@ import type { Credentials } from "../src/index.ts";
 import { messageOf } from "../src/raft/errors.ts";
 import { withEnvironment } from "../src/raft/util/environment.ts";
 import { addresses, credentialsFrom } from "../src/tools/cli/arguments.ts";
-import { DATA_SETS } from "./shop/data.ts";
-import type { Shop } from "./shop/data.ts";
+import { DATA_SETS, type Shop } from "./shop/data.ts";
 
 /** All sections, in the order in which they run. Those before `failover` share their clusters. */
 export const SECTIONS = [

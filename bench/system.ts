@@ -1,11 +1,9 @@
 /** A tested system: its server processes, and the process that sends the load. */
 
-import { ownPids } from "./child.ts";
-import type { Child } from "./child.ts";
+import { ownPids, type Child } from "./child.ts";
 import { diskBytesWritten } from "./disk-probe.ts";
 import type { Job } from "./load/job.ts";
-import { measuredOf } from "./measured.ts";
-import type { Measured, Sample } from "./measured.ts";
+import { measuredOf, type Measured, type Sample } from "./measured.ts";
 import { busyness, usageOf } from "./process-usage.ts";
 
 /**

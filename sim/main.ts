@@ -14,10 +14,8 @@
 import { Worker } from "node:worker_threads";
 import { isRaftError, messageOf } from "../src/raft/errors.ts";
 import { BatchReport } from "./simulator/batch/batch-report.ts";
-import { optionsFrom, taskOf, USAGE } from "./simulator/batch/command-line.ts";
-import type { Options } from "./simulator/batch/command-line.ts";
-import { commandOf, runSeed, scheduleOf } from "./simulator/batch/seed-run.ts";
-import type { SeedResult } from "./simulator/batch/seed-run.ts";
+import { optionsFrom, taskOf, USAGE, type Options } from "./simulator/batch/command-line.ts";
+import { commandOf, runSeed, scheduleOf, type SeedResult } from "./simulator/batch/seed-run.ts";
 import { invocation } from "./simulator/util/invocation.ts";
 
 /**

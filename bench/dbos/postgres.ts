@@ -1,7 +1,6 @@
 /** Finds the programs of PostgreSQL, and starts a server with default settings, alone or with standbys. */
 
-import { execFile, spawnSync } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { execFile, spawnSync, type ChildProcess } from "node:child_process";
 import { chownSync, existsSync, readdirSync, realpathSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { setTimeout as sleep } from "node:timers/promises";

@@ -1,8 +1,7 @@
 /** One PostgreSQL, and a process that runs workflows of DBOS on it. */
 
 import { Child } from "../child.ts";
-import { measureWith } from "../system.ts";
-import type { System } from "../system.ts";
+import { measureWith, type System } from "../system.ts";
 import { startPostgres } from "./postgres.ts";
 
 /** `programs` is the folder of PostgreSQL's programs. */

@@ -1,10 +1,8 @@
 /** Runs workflows of DBOS. It calls them directly, which saves the writes and the polling of a queue. */
 
 import { library } from "../libraries.ts";
-import { jobDataOf, STEPS } from "../load/job-data.ts";
-import type { JobData } from "../load/job-data.ts";
-import { settle } from "../load/target.ts";
-import type { Target } from "../load/target.ts";
+import { jobDataOf, STEPS, type JobData } from "../load/job-data.ts";
+import { settle, type Target } from "../load/target.ts";
 
 export async function dbosTarget(systemDatabaseUrl: string): Promise<Target> {
   const { DBOS } = library("@dbos-inc/dbos-sdk");

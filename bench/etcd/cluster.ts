@@ -1,7 +1,6 @@
 /** Members of etcd on this machine with default settings. */
 
-import { execFile } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { execFile, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
@@ -9,11 +8,9 @@ import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
 import { PACKAGE_FOLDER } from "../files.ts";
 import type { Job } from "../load/job.ts";
-import { placeAt } from "../long-line.ts";
-import type { Place } from "../long-line.ts";
+import { placeAt, type Place } from "../long-line.ts";
 import type { Measured } from "../measured.ts";
-import { measureWith } from "../system.ts";
-import type { Leader, Replicated } from "../system.ts";
+import { measureWith, type Leader, type Replicated } from "../system.ts";
 import { isLeader, untilReadable, writeToAny } from "./gateway.ts";
 
 const MEMBERS = 3;

@@ -5,8 +5,7 @@ import type { SessionData, Store as SessionStore } from "express-session";
 import type { Keyv } from "keyv";
 import type { Server } from "socket.io";
 import type { Job } from "./job.ts";
-import { settle } from "./target.ts";
-import type { Outcome, Target } from "./target.ts";
+import { settle, type Outcome, type Target } from "./target.ts";
 
 const HOUR_MS = 3_600_000;
 

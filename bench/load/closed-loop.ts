@@ -4,10 +4,8 @@
  */
 
 import type { Job, LoadResult } from "./job.ts";
-import { Tally } from "./tally.ts";
-import type { Moments } from "./tally.ts";
-import { Keys, Values } from "./target.ts";
-import type { Outcome, Target } from "./target.ts";
+import { Tally, type Moments } from "./tally.ts";
+import { Keys, Values, type Outcome, type Target } from "./target.ts";
 
 /** Maximum time to wait for a response, in seconds. A job whose worker has lost its lease runs again earlier. */
 const PATIENCE_S = 30;

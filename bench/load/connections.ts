@@ -1,8 +1,7 @@
 /** Connections to a server on this machine that the operations of a load share. */
 
 import { once } from "node:events";
-import { connect } from "node:net";
-import type { Socket } from "node:net";
+import { connect, type Socket } from "node:net";
 import type { Job } from "./job.ts";
 
 export class Connections<Connection extends { readonly socket: Socket }> {

@@ -5,10 +5,8 @@
  */
 
 import type { Job, LoadResult } from "./job.ts";
-import { Tally } from "./tally.ts";
-import type { Moments } from "./tally.ts";
-import { Keys, Values } from "./target.ts";
-import type { Outcome, Target } from "./target.ts";
+import { Tally, type Moments } from "./tally.ts";
+import { Keys, Values, type Outcome, type Target } from "./target.ts";
 
 /** Maximum number of operations in flight, unless they have a time limit. Further ones wait, and their latency includes the wait. */
 const MAX_OUTSTANDING = 4096;

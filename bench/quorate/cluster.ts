@@ -8,15 +8,11 @@ import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
 import { programPath } from "../files.ts";
 import type { Job } from "../load/job.ts";
-import { placeAt } from "../long-line.ts";
-import type { Place } from "../long-line.ts";
+import { placeAt, type Place } from "../long-line.ts";
 import type { Measured } from "../measured.ts";
-import { measureWith } from "../system.ts";
-import type { Leader, Replicated } from "../system.ts";
-import { clientsFor } from "./access.ts";
-import type { Access, NewClient } from "./access.ts";
-import { commandOf } from "./build.ts";
-import type { Build } from "./build.ts";
+import { measureWith, type Leader, type Replicated } from "../system.ts";
+import { clientsFor, type Access, type NewClient } from "./access.ts";
+import { commandOf, type Build } from "./build.ts";
 
 const PROBE = pathToFileURL(programPath("quorate/probe.js")).href;
 

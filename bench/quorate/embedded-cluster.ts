@@ -5,12 +5,10 @@ import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.t
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
 import { programPath } from "../files.ts";
-import { UNLIMITED_MS } from "../load/job.ts";
-import type { Job } from "../load/job.ts";
+import { UNLIMITED_MS, type Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { usageOf } from "../process-usage.ts";
-import { measureWith, measureWithAll } from "../system.ts";
-import type { Leader, Replicated } from "../system.ts";
+import { measureWith, measureWithAll, type Leader, type Replicated } from "../system.ts";
 import type { Build } from "./build.ts";
 
 /** The argument of `service-member.ts`, or of another program. */

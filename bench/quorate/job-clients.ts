@@ -3,8 +3,7 @@
 import { randomUUID } from "node:crypto";
 import { subscribe } from "node:diagnostics_channel";
 import type { Client, JobEvent, Queue } from "../../src/index.ts";
-import { jobDataOf, MAX_RUNNING } from "../load/job-data.ts";
-import type { JobData } from "../load/job-data.ts";
+import { jobDataOf, MAX_RUNNING, type JobData } from "../load/job-data.ts";
 import type { Outcome } from "../load/target.ts";
 
 export class JobClients {

@@ -11,8 +11,7 @@ import { messageOf } from "../../src/raft/errors.ts";
 import type { Definition, Storage, Transport } from "../../src/raft/index.ts";
 import { orReject } from "../../src/raft/util/promises.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
-import { settle } from "../load/target.ts";
-import type { Target } from "../load/target.ts";
+import { settle, type Target } from "../load/target.ts";
 import { importFrom } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 

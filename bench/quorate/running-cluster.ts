@@ -13,10 +13,8 @@ import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import type { Endpoints } from "../options.ts";
-import { measureWith } from "../system.ts";
-import type { System } from "../system.ts";
-import { clientsFor } from "./access.ts";
-import type { Access } from "./access.ts";
+import { measureWith, type System } from "../system.ts";
+import { clientsFor, type Access } from "./access.ts";
 import { THIS_BUILD } from "./build.ts";
 
 /** Maximum duration of each call that is not a part of the load. */

@@ -2,13 +2,11 @@
 
 import type { Client } from "../../src/index.ts";
 import type { Job } from "../load/job.ts";
-import { settle } from "../load/target.ts";
-import type { Outcome, Target } from "../load/target.ts";
+import { settle, type Outcome, type Target } from "../load/target.ts";
 import { counter, seats } from "./counter-machine.ts";
 import { orders } from "./seats-machine.ts";
 import { JobClients } from "./job-clients.ts";
-import { startWorkflows } from "./workflow-clients.ts";
-import type { AddWorkflow } from "./workflow-clients.ts";
+import { startWorkflows, type AddWorkflow } from "./workflow-clients.ts";
 
 export class QuorateTarget implements Target {
   readonly #connect: () => Client;

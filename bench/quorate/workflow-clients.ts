@@ -2,8 +2,7 @@
 
 import { subscribe } from "node:diagnostics_channel";
 import type { Client, JobEvent } from "../../src/index.ts";
-import { jobDataOf, STEPS } from "../load/job-data.ts";
-import type { JobData } from "../load/job-data.ts";
+import { jobDataOf, STEPS, type JobData } from "../load/job-data.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome } from "../load/target.ts";
 import { givenAccess } from "./access.ts";

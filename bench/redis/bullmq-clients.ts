@@ -2,8 +2,7 @@
 
 import type { Queue } from "bullmq";
 import { library } from "../libraries.ts";
-import { jobDataOf, MAX_RUNNING } from "../load/job-data.ts";
-import type { JobData } from "../load/job-data.ts";
+import { jobDataOf, MAX_RUNNING, type JobData } from "../load/job-data.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome } from "../load/target.ts";
 

@@ -1,7 +1,6 @@
 /** One Redis on this machine that syncs each write, without replicas. */
 
-import { execFile } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { execFile, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -11,8 +10,7 @@ import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
-import { measureWith } from "../system.ts";
-import type { System } from "../system.ts";
+import { measureWith, type System } from "../system.ts";
 import { Replies, requestOf } from "./replies.ts";
 
 interface RedisTools {

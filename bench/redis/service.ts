@@ -4,8 +4,7 @@ import { library } from "../libraries.ts";
 import { withAdapters } from "../load/adapters.ts";
 import type { Job } from "../load/job.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
-import { settle } from "../load/target.ts";
-import type { Target } from "../load/target.ts";
+import { settle, type Target } from "../load/target.ts";
 
 const { Redis } = library("ioredis");
 const url = `redis://${process.argv[2]}`;

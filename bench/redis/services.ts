@@ -3,8 +3,7 @@
 import { Child } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
-import { measureWithAll } from "../system.ts";
-import type { System } from "../system.ts";
+import { measureWithAll, type System } from "../system.ts";
 import { RedisSystem } from "./server.ts";
 
 export class IoredisServices implements System {

@@ -4,8 +4,7 @@ import { Histogram } from "../load/histogram.ts";
 import type { Distribution, Figure } from "../results.ts";
 import { median } from "../statistics.ts";
 import type { SystemName } from "../system.ts";
-import { shortNumber } from "./chart.ts";
-import type { Axis, Chart, Point, Series } from "./chart.ts";
+import { shortNumber, type Axis, type Chart, type Point, type Series } from "./chart.ts";
 import { groupedBy, labelText, loadText } from "./tables.ts";
 
 const COLOURS: Readonly<Record<SystemName, string>> = {

@@ -1,7 +1,6 @@
 /** Notes about a run: how to read its figures, the machine, and what has failed or is missing. */
 
-import { QUIET_SHARE } from "../quiet-watch.ts";
-import type { Quietness } from "../quiet-watch.ts";
+import { QUIET_SHARE, type Quietness } from "../quiet-watch.ts";
 import type { Results } from "../results.ts";
 
 export interface Note {

@@ -4,10 +4,8 @@ import type { Figure, Results } from "../results.ts";
 import { chartSvg } from "./chart.ts";
 import { chartsOf } from "./charts.ts";
 import { escaped } from "./escaped.ts";
-import { notesOf } from "./notes.ts";
-import type { Note } from "./notes.ts";
-import { groupedBy, summaryOf, tableOf, TITLES } from "./tables.ts";
-import type { Table } from "./tables.ts";
+import { notesOf, type Note } from "./notes.ts";
+import { groupedBy, summaryOf, tableOf, TITLES, type Table } from "./tables.ts";
 
 /** A summary begins with its short table, and shows the other tables on request. */
 export function asPage(results: Results, isSummary: boolean): string {

@@ -2,8 +2,7 @@
 
 import type { Section } from "../options.ts";
 import type { Figure, Label, Load } from "../results.ts";
-import { estimateOf, ratioOf } from "../statistics.ts";
-import type { Estimate } from "../statistics.ts";
+import { estimateOf, ratioOf, type Estimate } from "../statistics.ts";
 
 /** The first column has text, and the others have numbers. */
 export interface Table {

@@ -2,8 +2,7 @@
 
 import type { Results } from "../results.ts";
 import { notesOf } from "./notes.ts";
-import { groupedBy, summaryOf, tableOf, TITLES } from "./tables.ts";
-import type { Table } from "./tables.ts";
+import { groupedBy, summaryOf, tableOf, TITLES, type Table } from "./tables.ts";
 
 /** A summary has one table. Otherwise, each section has its own. */
 export function asText(results: Results, isSummary: boolean): string {

@@ -1,8 +1,7 @@
 /** Section `adapters`: sessions, rate limits, socket.io and Keyv, each next to its adapter for Redis. */
 
 import type { Clusters } from "../clusters.ts";
-import { UNLIMITED_MS } from "../load/job.ts";
-import type { Job } from "../load/job.ts";
+import { UNLIMITED_MS, type Job } from "../load/job.ts";
 import { THIS_BUILD } from "../quorate/build.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import { IoredisServices } from "../redis/services.ts";

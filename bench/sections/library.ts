@@ -9,8 +9,7 @@ import { PACKAGE_FOLDER, programPath } from "../files.ts";
 import { THIS_BUILD } from "../quorate/build.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { Run } from "../run.ts";
-import { variantOf } from "../system.ts";
-import type { System } from "../system.ts";
+import { variantOf, type System } from "../system.ts";
 
 /** Debian's packages, by the name in the report. */
 const PACKAGES = {

@@ -3,8 +3,7 @@
 import type { Clusters } from "../clusters.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { Run } from "../run.ts";
-import { variantOf } from "../system.ts";
-import type { System } from "../system.ts";
+import { variantOf, type System } from "../system.ts";
 
 /** Number of clients that take and release locks. Each has its own connection and its own lease. */
 const LOCK_CLIENTS = 64;

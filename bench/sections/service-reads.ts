@@ -1,15 +1,13 @@
 /** Sections `service-reads` and `ycsb`: services that call `embed` and read, next to services that use ioredis. */
 
 import type { Clusters } from "../clusters.ts";
-import { UNLIMITED_MS } from "../load/job.ts";
-import type { Job } from "../load/job.ts";
+import { UNLIMITED_MS, type Job } from "../load/job.ts";
 import { DEFAULT_KEYS } from "../load/target.ts";
 import { THIS_BUILD } from "../quorate/build.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import { IoredisServices } from "../redis/services.ts";
 import type { Run } from "../run.ts";
-import { variantOf } from "../system.ts";
-import type { System } from "../system.ts";
+import { variantOf, type System } from "../system.ts";
 
 const WITH_LEASES = { consistency: "lease" } as const;
 

@@ -10,10 +10,8 @@ import { UNLIMITED_MS } from "../load/job.ts";
 import { mebibytes, usageOf } from "../process-usage.ts";
 import type { Build } from "../quorate/build.ts";
 import type { Run } from "../run.ts";
-import { JOINED, LISTED } from "../shop/data.ts";
-import type { Shop } from "../shop/data.ts";
-import { EmbeddedShop, startPostgresShop } from "../shop/systems.ts";
-import type { ShopSystem } from "../shop/systems.ts";
+import { JOINED, LISTED, type Shop } from "../shop/data.ts";
+import { EmbeddedShop, startPostgresShop, type ShopSystem } from "../shop/systems.ts";
 import type { System } from "../system.ts";
 import { sum } from "../statistics.ts";
 

@@ -3,8 +3,7 @@
 import type { StandardSchema } from "../../src/index.ts";
 import { library } from "../libraries.ts";
 import { importFrom } from "../quorate/build.ts";
-import { JOINED, LISTED } from "./data.ts";
-import type { Rows, TableName } from "./data.ts";
+import { JOINED, LISTED, type Rows, type TableName } from "./data.ts";
 import type { ServiceOptions } from "./systems.ts";
 
 const options = JSON.parse(process.env["BENCH_SHOP"] ?? "") as ServiceOptions;

@@ -1,8 +1,7 @@
 /** The shop in PostgreSQL, with `jsonb` and the same indexes. Each call is one prepared statement, like a command. */
 
 import { library } from "../libraries.ts";
-import { JOINED, LISTED } from "./data.ts";
-import type { ShopCalls } from "./data.ts";
+import { JOINED, LISTED, type ShopCalls } from "./data.ts";
 
 const SCHEMA = `
   create table customers (id text primary key, doc jsonb);

@@ -10,10 +10,8 @@ import { startPostgres } from "../dbos/postgres.ts";
 import { programPath } from "../files.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
-import { commandOf } from "../quorate/build.ts";
-import type { Build } from "../quorate/build.ts";
-import { measureWith, measureWithAll } from "../system.ts";
-import type { System } from "../system.ts";
+import { commandOf, type Build } from "../quorate/build.ts";
+import { measureWith, measureWithAll, type System } from "../system.ts";
 import type { Shop } from "./data.ts";
 
 export interface ServiceOptions {

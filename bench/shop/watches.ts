@@ -6,8 +6,7 @@ import { Histogram } from "../load/histogram.ts";
 import type { Job, LoadResult } from "../load/job.ts";
 import { runLoad } from "../load/serve-jobs.ts";
 import { settle } from "../load/target.ts";
-import { keyOf, rowOf } from "./data.ts";
-import type { Shop } from "./data.ts";
+import { keyOf, rowOf, type Shop } from "./data.ts";
 
 /** Number of watches that are opened at a time. */
 const OPENING = 200;

@@ -8,8 +8,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { MemberClient } from "../../src/raft/client/index.ts";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { median } from "../statistics.ts";
-import { judge, measure, plots } from "./report.ts";
-import type { Sample } from "./report.ts";
+import { judge, measure, plots, type Sample } from "./report.ts";
 import { burst, check, checkEnd, fillCaches, round, startService, visit } from "./workload.ts";
 import type { Service } from "./workload.ts";
 

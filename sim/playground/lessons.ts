@@ -3,10 +3,30 @@
 import type { Schedule } from "../simulator/schedule/schedule.ts";
 import { Picture } from "./picture.ts";
 import type { PlayEvent } from "./recording.ts";
-import { after, answers, has, is, isCut, isDown, sends, stores } from "./script.ts";
-import { call, changeVoters, crash, isolate, script, separate, timeOut, write } from "./script.ts";
-import { n1, n2, n3, n4, n5 } from "./script.ts";
-import type { Claim } from "./script.ts";
+import {
+  after,
+  answers,
+  has,
+  is,
+  isCut,
+  isDown,
+  sends,
+  stores,
+  call,
+  changeVoters,
+  crash,
+  isolate,
+  script,
+  separate,
+  timeOut,
+  write,
+  n1,
+  n2,
+  n3,
+  n4,
+  n5,
+  type Claim,
+} from "./script.ts";
 
 export interface Lesson {
   readonly id: string;

@@ -4,8 +4,7 @@ import type { ClientOperation, Violation } from "../simulator/engine/trace.ts";
 import type { Action } from "../simulator/schedule/action.ts";
 import { idOf } from "../simulator/schedule/schedule.ts";
 import type { NodeState, PlayEvent } from "./recording.ts";
-import { beginText, callName, endText, resultTexts } from "./words.ts";
-import type { Sent } from "./words.ts";
+import { beginText, callName, endText, resultTexts, type Sent } from "./words.ts";
 
 /** A lost message stays in the picture for this time after it was sent. */
 const LOST_US = 35_000;

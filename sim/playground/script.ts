@@ -3,10 +3,8 @@
 import type { Role } from "../../src/raft/core/types.ts";
 import type { Action, MessageType } from "../simulator/schedule/action.ts";
 import type { CallType, Schedule } from "../simulator/schedule/schedule.ts";
-import { termIn } from "./picture.ts";
-import type { Picture } from "./picture.ts";
-import { calmSchedule, FOREVER_MS, withAdded } from "./schedules.ts";
-import type { Click } from "./schedules.ts";
+import { termIn, type Picture } from "./picture.ts";
+import { calmSchedule, FOREVER_MS, withAdded, type Click } from "./schedules.ts";
 import { TIME_OUT_MS } from "./words.ts";
 
 export const [n1, n2, n3, n4, n5] = [0, 1, 2, 3, 4] as const;

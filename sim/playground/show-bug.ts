@@ -10,10 +10,8 @@ import { shrink } from "../simulator/report/shrink.ts";
 import { storyOf } from "../simulator/report/story.ts";
 import type { Schedule } from "../simulator/schedule/schedule.ts";
 import { invocation } from "../simulator/util/invocation.ts";
-import { BUGS } from "./bugs.ts";
-import type { Bug } from "./bugs.ts";
-import { engineCode } from "./engine-code.ts";
-import type { PageData, RunPart } from "./engine-code.ts";
+import { BUGS, type Bug } from "./bugs.ts";
+import { engineCode, type PageData, type RunPart } from "./engine-code.ts";
 import { caughtText } from "./words.ts";
 
 /** Gives a thread of Node the globals that the engine expects in a browser. */

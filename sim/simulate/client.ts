@@ -10,8 +10,7 @@ import type { SimClock } from "../simulator/engine/clock.ts";
 import type { Rng } from "../simulator/util/random.ts";
 import type { ClientPlan } from "../simulator/schedule/schedule.ts";
 import type { Request } from "./operation.ts";
-import { numberIn, requestFrame } from "./state-machine/connection.ts";
-import type { Exchange, Reply } from "./state-machine/connection.ts";
+import { numberIn, requestFrame, type Exchange, type Reply } from "./state-machine/connection.ts";
 
 export interface CustomClientParts {
   readonly link: ClientLink;

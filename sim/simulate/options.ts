@@ -21,8 +21,8 @@ import {
   stateMachineRule,
   throwIfInvalid,
   validateOptions,
+  type Rules,
 } from "../../src/raft/util/check-options.ts";
-import type { Rules } from "../../src/raft/util/check-options.ts";
 import type {
   AppliedCommand,
   LedCluster,
@@ -30,8 +30,7 @@ import type {
 } from "../../src/raft/interfaces/state-machine.ts";
 import type { AnyDefinition } from "../../src/raft/json/definition.ts";
 import { machineRule } from "../../src/store/protocol/define-machine.ts";
-import { PROFILES } from "../simulator/schedule/schedule.ts";
-import type { FaultProfile } from "../simulator/schedule/schedule.ts";
+import { PROFILES, type FaultProfile } from "../simulator/schedule/schedule.ts";
 import type { ActionType } from "../simulator/schedule/action.ts";
 import { innerOf } from "./state-machine/definition-checks.ts";
 import type { ExtendedMachine } from "../../src/raft/interfaces/extension.ts";

@@ -1,11 +1,9 @@
 /** Makes the calls of a user's workload: one for each planned operation of the schedule, and those of the liveness phase. */
 
-import { isError, isRaftError } from "../../src/raft/errors.ts";
-import type { RaftError } from "../../src/raft/errors.ts";
+import { isError, isRaftError, type RaftError } from "../../src/raft/errors.ts";
 import type { Clock } from "../../src/raft/interfaces/clock.ts";
 import type { FinalCall } from "../simulator/cluster/application.ts";
-import { KIND } from "../simulator/engine/scheduler.ts";
-import type { Scheduler } from "../simulator/engine/scheduler.ts";
+import { KIND, type Scheduler } from "../simulator/engine/scheduler.ts";
 import { onTime } from "../simulator/engine/timetable.ts";
 import type { ClientPlan, Schedule } from "../simulator/schedule/schedule.ts";
 import { NEVER } from "./settles.ts";

@@ -21,10 +21,8 @@ import { inNextTurn } from "../simulator/engine/scheduler.ts";
 import type { TraceEvent } from "../simulator/engine/trace.ts";
 import { CustomApplication } from "./state-machine/application.ts";
 import { stateText } from "./state-machine/definition-checks.ts";
-import { withMachine } from "./definition.ts";
-import type { SimulateDefinitionOptions } from "./definition.ts";
-import { firstDifference, remarksOf } from "./difference.ts";
-import type { Remark } from "./difference.ts";
+import { withMachine, type SimulateDefinitionOptions } from "./definition.ts";
+import { firstDifference, remarksOf, type Remark } from "./difference.ts";
 import { SimulationError } from "./failure.ts";
 import { JobsApplication, withReplacedGlobals } from "./service/application.ts";
 import type { JobsOptions, SimulateStoreOptions } from "./service/options.ts";
@@ -33,8 +31,7 @@ import { assertNode, settingsOf, usesStore } from "./options.ts";
 import type { CustomOptions, Settings, SimulateOptions, SimulationSummary } from "./options.ts";
 import { seededMeanwhile } from "./service/seeded-globals.ts";
 import { serviceStory } from "./service/story.ts";
-import { shortest } from "./shorten.ts";
-import type { Found, Plan } from "./shorten.ts";
+import { shortest, type Found, type Plan } from "./shorten.ts";
 
 /** Violations that the code of a service can cause. The others need the story of the members. */
 const OF_SERVICES = new Set([

@@ -5,11 +5,9 @@ import { deflateSync } from "node:zlib";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { ClosedLoop } from "../../bench/load/closed-loop.ts";
 import { Histogram } from "../../bench/load/histogram.ts";
-import { UNLIMITED_MS } from "../../bench/load/job.ts";
-import type { Job } from "../../bench/load/job.ts";
+import { UNLIMITED_MS, type Job } from "../../bench/load/job.ts";
 import { OpenLoop } from "../../bench/load/open-loop.ts";
-import { Keys, Values } from "../../bench/load/target.ts";
-import type { Outcome, Target } from "../../bench/load/target.ts";
+import { Keys, Values, type Outcome, type Target } from "../../bench/load/target.ts";
 
 const JOB: Job = {
   operation: "put",

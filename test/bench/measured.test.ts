@@ -1,7 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { bytesWrittenIn } from "../../bench/disk-probe.ts";
-import { measuredOf } from "../../bench/measured.ts";
-import type { Sample } from "../../bench/measured.ts";
+import { measuredOf, type Sample } from "../../bench/measured.ts";
 import { estimateOf, median, ratioOf } from "../../bench/statistics.ts";
 
 function usage(cpuMicros: number, residentBytes: number) {

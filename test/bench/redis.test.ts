@@ -1,8 +1,7 @@
 /** Requests to Redis, and its replies. */
 
 import { once } from "node:events";
-import { createServer } from "node:net";
-import type { AddressInfo } from "node:net";
+import { createServer, type AddressInfo } from "node:net";
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Job } from "../../bench/load/job.ts";

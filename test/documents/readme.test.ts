@@ -1,7 +1,6 @@
 /** Tests the README, the guides and the examples: their programs run, and their links, paths, scripts, exports and error codes exist. */
 
-import { execFile, spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { execFile, spawn, type ChildProcess } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import { once } from "node:events";
 import {

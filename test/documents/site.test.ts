@@ -5,8 +5,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { problemsOf } from "../../docs/.vitepress/check.ts";
-import { sectionsIn } from "../../docs/.vitepress/contents.ts";
-import type { Item } from "../../docs/.vitepress/contents.ts";
+import { sectionsIn, type Item } from "../../docs/.vitepress/contents.ts";
 import { temporaryFolder } from "../tools/cli/support.ts";
 import { pathsIn } from "../support/paths.ts";
 

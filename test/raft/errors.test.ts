@@ -1,8 +1,7 @@
 /** Tests of `RaftError` and its helpers. */
 
 import { once } from "node:events";
-import { connect } from "node:net";
-import type { LookupFunction } from "node:net";
+import { connect, type LookupFunction } from "node:net";
 import { expect, test } from "vitest";
 import { isRaftError, messageOf, RaftError } from "../../src/raft/errors.ts";
 

@@ -4,8 +4,7 @@
  */
 
 import type { RaftClientOptions } from "../../src/raft/client/options.ts";
-import type { NodeOptions } from "../../src/raft/node/node.ts";
-import { RaftNode } from "../../src/raft/node/node.ts";
+import { RaftNode, type NodeOptions } from "../../src/raft/node/node.ts";
 import { LogStorage } from "../../src/raft/storage/log/storage.ts";
 import { MemoryDisk } from "../../src/raft/storage/memory.ts";
 import type { Storage } from "../../src/raft/interfaces/storage.ts";

@@ -2,8 +2,7 @@
 
 import type { AppliedCommand, DurableState } from "../../src/raft/interfaces/state-machine.ts";
 import type { StateRecord } from "../../src/raft/interfaces/verification.ts";
-import { Journal } from "./journal.ts";
-import type { JournalOptions } from "./journal.ts";
+import { Journal, type JournalOptions } from "./journal.ts";
 
 /** The state that was flushed last. Outlives the journal. */
 export interface StateDisk {

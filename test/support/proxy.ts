@@ -1,8 +1,7 @@
 /** A TCP proxy on loopback whose connections a test can break. */
 
 import { once } from "node:events";
-import { connect, createServer } from "node:net";
-import type { AddressInfo, Socket } from "node:net";
+import { connect, createServer, type AddressInfo, type Socket } from "node:net";
 import { onTestFinished } from "vitest";
 import { parseAddress } from "../../src/raft/util/address.ts";
 

@@ -4,8 +4,7 @@ import childProcess from "node:child_process";
 import { subscribe } from "node:diagnostics_channel";
 import { syncBuiltinESMExports } from "node:module";
 import fc from "fast-check";
-import { TestRunner } from "vitest";
-import type { RunnerTestCase, TestContext } from "vitest";
+import { TestRunner, type RunnerTestCase, type TestContext } from "vitest";
 import { seed } from "./seed.ts";
 
 fc.configureGlobal({ seed });

@@ -2,8 +2,7 @@
 
 import { find, findAs, make, setText } from "./dom.ts";
 import type { PageData } from "../engine-code.ts";
-import { LESSONS } from "../lessons.ts";
-import type { Lesson } from "../lessons.ts";
+import { LESSONS, type Lesson } from "../lessons.ts";
 import { reducedMotion } from "./cluster.ts";
 import { fill } from "./panels.ts";
 import type { Player } from "./player.ts";

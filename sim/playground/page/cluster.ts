@@ -1,12 +1,10 @@
 /** Draws the nodes, their links and the messages in flight. */
 
 import { setText } from "./dom.ts";
-import { idOf } from "../../simulator/schedule/schedule.ts";
-import type { Schedule } from "../../simulator/schedule/schedule.ts";
+import { idOf, type Schedule } from "../../simulator/schedule/schedule.ts";
 import { plural } from "../../simulator/util/plural.ts";
 import type { NodePicture, Picture } from "../picture.ts";
-import { callName, messageLabel, resultTexts } from "../words.ts";
-import type { Sent } from "../words.ts";
+import { callName, messageLabel, resultTexts, type Sent } from "../words.ts";
 import type { Player } from "./player.ts";
 
 const RADIUS = 33;

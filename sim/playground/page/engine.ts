@@ -1,8 +1,7 @@
 /** Runs schedules in a worker, and collects their traces. */
 
 import type { Schedule } from "../../simulator/schedule/schedule.ts";
-import { engineCode } from "../engine-code.ts";
-import type { PageData, RunPart, RunRequest } from "../engine-code.ts";
+import { engineCode, type PageData, type RunPart, type RunRequest } from "../engine-code.ts";
 import type { PlayEvent } from "../recording.ts";
 
 /** A worker that posts nothing for this time is ended. */

@@ -7,15 +7,13 @@ import { BUGS } from "../bugs.ts";
 import type { PageData } from "../engine-code.ts";
 import { LESSONS } from "../lessons.ts";
 import { fragmentOf, sharedIn } from "../link.ts";
-import { calmSchedule, scheduleOfSeed } from "../schedules.ts";
-import type { Click } from "../schedules.ts";
+import { calmSchedule, scheduleOfSeed, type Click } from "../schedules.ts";
 import { actionsView, linkClick } from "./actions.ts";
 import { cardView } from "./card.ts";
 import { ClusterView, reducedMotion } from "./cluster.ts";
 import { Engine } from "./engine.ts";
 import { showEvents, showLogs, showTimeline, showVerdict } from "./panels.ts";
-import { Player, SETTLED_MS } from "./player.ts";
-import type { Scene } from "./player.ts";
+import { Player, SETTLED_MS, type Scene } from "./player.ts";
 
 const FILE = "schedule.json";
 const COMMAND = `npx quorate sim --schedule ${FILE}`;

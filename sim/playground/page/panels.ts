@@ -2,8 +2,7 @@
 
 import { find, make, setText } from "./dom.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
-import { termIn } from "../picture.ts";
-import type { Picture } from "../picture.ts";
+import { termIn, type Picture } from "../picture.ts";
 import type { NodeState } from "../recording.ts";
 import { caughtText } from "../words.ts";
 import { colourOf } from "./cluster.ts";

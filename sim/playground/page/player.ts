@@ -2,8 +2,7 @@
 
 import type { Schedule } from "../../simulator/schedule/schedule.ts";
 import type { Bug } from "../bugs.ts";
-import { timesOf } from "../lessons.ts";
-import type { Lesson } from "../lessons.ts";
+import { timesOf, type Lesson } from "../lessons.ts";
 import { Picture } from "../picture.ts";
 import {
   AHEAD_MS,
@@ -12,10 +11,9 @@ import {
   previewOf,
   refusalOf,
   withClick,
+  type Click,
 } from "../schedules.ts";
-import type { Click } from "../schedules.ts";
-import { Trace } from "./engine.ts";
-import type { Engine } from "./engine.ts";
+import { Trace, type Engine } from "./engine.ts";
 
 /** A node reacts to an event within this time. The player stops so much later, and so shows the reaction, too. */
 const REACTION_US = 100;

@@ -2,8 +2,7 @@
 
 import { messageOf } from "../../../src/raft/errors.ts";
 import type { RunPart, RunRequest } from "../engine-code.ts";
-import { record } from "../recording.ts";
-import type { PlayEvent } from "../recording.ts";
+import { record, type PlayEvent } from "../recording.ts";
 
 const MAX_EVENTS = 500_000;
 const PART_EVENTS = 500;

@@ -13,8 +13,7 @@ import type { Simulation } from "../../simulator/cluster/simulation.ts";
 import { KIND } from "../../simulator/engine/scheduler.ts";
 import type { Action } from "../../simulator/schedule/action.ts";
 import type { Done } from "../client.ts";
-import { requestText, valueText } from "../operation.ts";
-import type { Request } from "../operation.ts";
+import { requestText, valueText, type Request } from "../operation.ts";
 import type { ScenarioCluster, ScenarioMember } from "../options.ts";
 
 interface Wait {

@@ -18,13 +18,11 @@ import { inNextTurn, KIND } from "../../simulator/engine/scheduler.ts";
 import type { ClientOperation, TraceEvent } from "../../simulator/engine/trace.ts";
 import { reportHtml } from "../../simulator/report/report.ts";
 import { storyOf } from "../../simulator/report/story.ts";
-import { emptySchedule } from "../../simulator/schedule/schedule.ts";
-import type { Schedule } from "../../simulator/schedule/schedule.ts";
+import { emptySchedule, type Schedule } from "../../simulator/schedule/schedule.ts";
 import { connect } from "../../simulator/store/clients/client-process.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { writeOutput } from "../../simulator/util/writable.ts";
-import { definitionClient, withMachine } from "../definition.ts";
-import type { SimulateDefinitionOptions } from "../definition.ts";
+import { definitionClient, withMachine, type SimulateDefinitionOptions } from "../definition.ts";
 import { SimulationError } from "../failure.ts";
 import { assertNode, settingsOf, usesStore } from "../options.ts";
 import type {

@@ -1,8 +1,7 @@
 /** The journal of a run: what the processes of a user's service have done, in the user's terms. The story and the page show it. */
 
 import type { WorkloadWorld } from "../../simulator/cluster/application.ts";
-import { newOperation } from "../../simulator/engine/trace.ts";
-import type { ClientOperation } from "../../simulator/engine/trace.ts";
+import { newOperation, type ClientOperation } from "../../simulator/engine/trace.ts";
 import type { ServiceBar } from "../../simulator/report/report-page.ts";
 
 /** A call of the workload, or an attempt of a job. */

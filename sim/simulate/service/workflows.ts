@@ -4,11 +4,9 @@ import { inspect } from "node:util";
 import type { StepContext } from "../../../src/store/client/jobs/step.ts";
 import { WorkflowRun } from "../../../src/store/client/jobs/workflow-run.ts";
 import type { Scheduler } from "../../simulator/engine/scheduler.ts";
-import { placeInCode, runningNow, within } from "./awaits.ts";
-import type { Running } from "./awaits.ts";
+import { placeInCode, runningNow, within, type Running } from "./awaits.ts";
 import type { Journal } from "./journal.ts";
-import { endWithError, shortText } from "./recorded-calls.ts";
-import type { RecordedCalls } from "./recorded-calls.ts";
+import { endWithError, shortText, type RecordedCalls } from "./recorded-calls.ts";
 
 type Request = Parameters<WorkflowRun["ask"]>[1];
 

@@ -7,14 +7,12 @@ import type { JobHandler } from "../../../src/store/client/jobs/attempt.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../../simulator/cluster/application.ts";
 import { KIND } from "../../simulator/engine/scheduler.ts";
 import type { ClientOperation } from "../../simulator/engine/trace.ts";
-import { connect } from "../../simulator/store/clients/client-process.ts";
-import type { ClientProcess } from "../../simulator/store/clients/client-process.ts";
+import { connect, type ClientProcess } from "../../simulator/store/clients/client-process.ts";
 import { FINISH_MS, withoutFrames } from "../../simulator/store/clients/process.ts";
 import { MAX_LEASE_DRIFT_PPM } from "../../simulator/schedule/leases.ts";
 import type { ClientPlan } from "../../simulator/schedule/schedule.ts";
 import { Rng } from "../../simulator/util/random.ts";
-import { placeInCode, runningNow, within } from "./awaits.ts";
-import type { Interruption, Running } from "./awaits.ts";
+import { placeInCode, runningNow, within, type Interruption, type Running } from "./awaits.ts";
 import { isCausedByFaults } from "../client.ts";
 import type { Fate, Fates, TaskId } from "./fates.ts";
 import type { JobsOptions, SimulatedHandler, SimulatedProcess } from "./options.ts";
@@ -22,8 +20,7 @@ import type { Journal, Task } from "./journal.ts";
 import { PlannedCalls, sleep } from "../planned-calls.ts";
 import { endWithError, RecordedCalls, shortText } from "./recorded-calls.ts";
 import { seeded } from "./seeded-globals.ts";
-import { Workflows } from "./workflows.ts";
-import type { WatchedAttempt } from "./workflows.ts";
+import { Workflows, type WatchedAttempt } from "./workflows.ts";
 
 export interface JobsWorkloadParts {
   readonly world: WorkloadWorld<ClientOperation>;

@@ -4,8 +4,7 @@
  * type, so client and member exchange them in memory.
  */
 
-import { rejection } from "../../../src/raft/errors.ts";
-import type { RaftError } from "../../../src/raft/errors.ts";
+import { rejection, type RaftError } from "../../../src/raft/errors.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
 import type { Connection, ConnectionHandler } from "../../../src/raft/interfaces/transport.ts";

@@ -10,8 +10,7 @@ import {
 } from "../../../src/raft/json/definition.ts";
 import type { AnyDefinition, CommandInfo } from "../../../src/raft/json/definition.ts";
 import { HeldState } from "../../../src/raft/json/held-state.ts";
-import { upgraded } from "../../../src/raft/json/machine.ts";
-import type { Machine } from "../../../src/raft/json/machine.ts";
+import { upgraded, type Machine } from "../../../src/raft/json/machine.ts";
 import { kindOf, readOnly, toText } from "../../../src/raft/json/values.ts";
 import { differenceText } from "../difference.ts";
 import { valueText } from "../operation.ts";

@@ -1,27 +1,22 @@
 /** Runs the user's workload: one call for each planned operation of the schedule, each with its own random numbers. */
 
-import { addressOf } from "../../simulator/schedule/schedule.ts";
-import type { NodeReadOptions } from "../../../src/raft/node/call.ts";
+import { addressOf, type ClientPlan } from "../../simulator/schedule/schedule.ts";
+import { readRules, type NodeReadOptions } from "../../../src/raft/node/call.ts";
 import type { Answered, Applied } from "../../../src/raft/interfaces/results.ts";
-import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import { DECODE_RESULT } from "../../../src/raft/interfaces/state-machine.ts";
+import { DECODE_RESULT, type StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { commandFrom } from "../../../src/raft/json/definition.ts";
 import { isRaftError, messageOf, RaftError } from "../../../src/raft/errors.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../../simulator/cluster/application.ts";
 import { SimClientLink } from "../../simulator/network/client-link.ts";
 import { Oscillator, SimClock } from "../../simulator/engine/clock.ts";
 import { Rng } from "../../simulator/util/random.ts";
-import type { ClientPlan } from "../../simulator/schedule/schedule.ts";
 import type { Actor } from "../../simulator/engine/scheduler.ts";
 import { newOperation } from "../../simulator/engine/trace.ts";
-import { isCausedByFaults, CustomClient } from "../client.ts";
-import type { Done } from "../client.ts";
-import { kept, requestText, valueText } from "../operation.ts";
-import type { CustomOperation, Request } from "../operation.ts";
+import { isCausedByFaults, CustomClient, type Done } from "../client.ts";
+import { kept, requestText, valueText, type CustomOperation, type Request } from "../operation.ts";
 import type { CustomOptions, SimulatedClient } from "../options.ts";
 import type { Exchange } from "./connection.ts";
 import { PlannedCalls, sleep } from "../planned-calls.ts";
-import { readRules } from "../../../src/raft/node/call.ts";
 import { throwIfInvalid } from "../../../src/raft/util/check-options.ts";
 
 type Decode = (value: unknown) => unknown;

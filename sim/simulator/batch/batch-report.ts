@@ -1,8 +1,7 @@
 /** The result of a batch of seeds: totals, the states that were reached, and the verdict. */
 
 import { plural } from "../util/plural.ts";
-import { GUARANTEES, STATES, STATES_OF_UPKEEP } from "../engine/recorder.ts";
-import type { State } from "../engine/recorder.ts";
+import { GUARANTEES, STATES, STATES_OF_UPKEEP, type State } from "../engine/recorder.ts";
 import type { Profile } from "../schedule/schedule.ts";
 import type { SeedResult } from "./seed-run.ts";
 import { COUNTED_LIMITS } from "../schedule/limits.ts";

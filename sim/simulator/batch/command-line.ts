@@ -1,10 +1,8 @@
 /** The options of `npm run sim` and their validation. */
 
 import { parseArgs } from "node:util";
-import { profileOf, PROFILES } from "../schedule/schedule.ts";
-import type { Profile } from "../schedule/schedule.ts";
-import { scheduleOf } from "./seed-run.ts";
-import type { SeedTask } from "./seed-run.ts";
+import { profileOf, PROFILES, type Profile } from "../schedule/schedule.ts";
+import { scheduleOf, type SeedTask } from "./seed-run.ts";
 import { invocation } from "../util/invocation.ts";
 import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../util/parse-integer.ts";
 import { mustBeFolder, mustBeWritable } from "../util/writable.ts";

@@ -1,10 +1,8 @@
 /** The damage budget of a cluster: damage within it loses no committed entry and leaves a quorum of intact disks. */
 
-import { damages as isLostBy } from "../engine/trace.ts";
-import type { Damage } from "../engine/trace.ts";
+import { damages as isLostBy, type Damage } from "../engine/trace.ts";
 import type { NodeId } from "../../../src/raft/core/types.ts";
-import { isQuorum } from "../safety/ghost.ts";
-import type { Ghost } from "../safety/ghost.ts";
+import { isQuorum, type Ghost } from "../safety/ghost.ts";
 
 /**
  * Whether these records of a member may be damaged. A quorum of the other disks must stay intact, and every committed entry

@@ -1,9 +1,7 @@
 /** Applies the faults of a schedule and ends them. */
 
-import { applyToDisk, isDiskAction } from "./disk-faults.ts";
-import type { DiskAction } from "./disk-faults.ts";
-import { all, others } from "./fault-world.ts";
-import type { Effect, FaultWorld } from "./fault-world.ts";
+import { applyToDisk, isDiskAction, type DiskAction } from "./disk-faults.ts";
+import { all, others, type Effect, type FaultWorld } from "./fault-world.ts";
 import {
   applyToLink,
   bridge,

@@ -1,7 +1,6 @@
 /** Applies network faults to one link or to a group of links, and ends them. */
 
-import { all, others } from "./fault-world.ts";
-import type { Effect, FaultWorld } from "./fault-world.ts";
+import { all, others, type Effect, type FaultWorld } from "./fault-world.ts";
 import type { Rng } from "../util/random.ts";
 import type { Action } from "../schedule/action.ts";
 

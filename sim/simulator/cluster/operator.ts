@@ -19,8 +19,7 @@ import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import { codeOf } from "../engine/recorder.ts";
-import type { Ghost } from "../safety/ghost.ts";
-import { isQuorum } from "../safety/ghost.ts";
+import { isQuorum, type Ghost } from "../safety/ghost.ts";
 import { checkMembersAnswered } from "../safety/members.ts";
 import type { SimProcess } from "./process.ts";
 import type { Rng } from "../util/random.ts";

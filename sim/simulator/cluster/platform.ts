@@ -14,13 +14,10 @@ import type { Configuration, Member, NodeId } from "../../../src/raft/core/types
 import type { NodeOptions } from "../../../src/raft/node/node.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import type { Recorder } from "../engine/recorder.ts";
-import { FOREIGN_ADDRESS } from "../network/addresses.ts";
-import type { Addresses } from "../network/addresses.ts";
-import { isQuorum } from "../safety/ghost.ts";
-import type { Ghost } from "../safety/ghost.ts";
+import { FOREIGN_ADDRESS, type Addresses } from "../network/addresses.ts";
+import { isQuorum, type Ghost } from "../safety/ghost.ts";
 import type { PlatformAction, Target } from "../schedule/action.ts";
-import { idOf } from "../schedule/schedule.ts";
-import type { PlatformModel, Schedule } from "../schedule/schedule.ts";
+import { idOf, type PlatformModel, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import type { Incarnation, SimProcess } from "./process.ts";
 

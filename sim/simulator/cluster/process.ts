@@ -5,15 +5,13 @@
  * it still does has an effect.
  */
 
-import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
-import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import { UNNAMED, type StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { USAGE } from "../disk/device.ts";
 import { withOptionsOfStart } from "../schedule/different-options.ts";
 import { limitsOf, measuresDisks } from "../schedule/limits.ts";
-import { idOf } from "../schedule/schedule.ts";
+import { idOf, type Limits, type Schedule } from "../schedule/schedule.ts";
 import { idOf as memberId } from "../../../src/raft/parts/peer-addresses.ts";
-import { RaftNode } from "../../../src/raft/node/node.ts";
-import type { NodeOptions } from "../../../src/raft/node/node.ts";
+import { RaftNode, type NodeOptions } from "../../../src/raft/node/node.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import type { LogIndex, SnapshotMeta } from "../../../src/raft/core/types.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
@@ -21,19 +19,16 @@ import type { Application, ApplicationMember } from "./application.ts";
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import { StateDisk } from "../disk/state-disk.ts";
-import { SimTransport } from "../network/network.ts";
-import type { SimNetwork } from "../network/network.ts";
+import { SimTransport, type SimNetwork } from "../network/network.ts";
 import type { State } from "../engine/recorder.ts";
 import { readingFlushedState } from "./flushed-machine.ts";
 import { observed } from "./observed-machine.ts";
 import { observedStorage } from "./observed-storage.ts";
 import type { StoreReader, TableStore } from "../../../src/raft/tables/records.ts";
 import { Rng } from "../util/random.ts";
-import type { Limits, Schedule } from "../schedule/schedule.ts";
 import type { Excuses } from "../safety/excuses.ts";
 import type { NodeObserver } from "../safety/observer.ts";
-import { KIND } from "../engine/scheduler.ts";
-import type { Actor, Scheduler } from "../engine/scheduler.ts";
+import { KIND, type Actor, type Scheduler } from "../engine/scheduler.ts";
 import { slowed, withSlowSnapshots } from "./slow-machine.ts";
 import { misreading } from "./wrapped-machine.ts";
 

@@ -8,14 +8,12 @@
 
 import type { Entry } from "../../../src/raft/core/types.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
-import { UNNAMED } from "../../../src/raft/interfaces/state-machine.ts";
-import type { CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
+import { UNNAMED, type CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 import { idOf } from "../../../src/raft/parts/peer-addresses.ts";
 import { foundFrom } from "../../../src/raft/parts/first-snapshot.ts";
 import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
-import { backupOfStorage, mostRecent } from "../../../src/raft/node/survivors.ts";
-import type { Survivor } from "../../../src/raft/node/survivors.ts";
+import { backupOfStorage, mostRecent, type Survivor } from "../../../src/raft/node/survivors.ts";
 import { causesOf } from "../engine/recorder.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { NodeView } from "../safety/ghost.ts";
@@ -23,8 +21,7 @@ import { checkBackup, checkChoices, checkFounder, entriesOf } from "../safety/re
 import type { Choose } from "../safety/recovery.ts";
 import type { Action } from "../schedule/action.ts";
 import type { Rng } from "../util/random.ts";
-import { all } from "./fault-world.ts";
-import type { Effect, FaultWorld } from "./fault-world.ts";
+import { all, type Effect, type FaultWorld } from "./fault-world.ts";
 import type { OfflineData, SimProcess } from "./process.ts";
 
 const CLUSTER_ID = "quorate";

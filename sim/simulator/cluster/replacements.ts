@@ -1,7 +1,6 @@
 /** Faults that put another disk, another member or another cluster at the same addresses. */
 
-import { all } from "./fault-world.ts";
-import type { Effect, FaultWorld } from "./fault-world.ts";
+import { all, type Effect, type FaultWorld } from "./fault-world.ts";
 import type { SimProcess } from "./process.ts";
 import type { Action, MemberActionType, ReplacementType, Target } from "../schedule/action.ts";
 

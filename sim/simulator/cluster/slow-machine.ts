@@ -1,8 +1,7 @@
 /** Wrappers that make a state machine slow to apply commands or to write snapshots. */
 
 import { isPromise } from "../../../src/raft/util/promises.ts";
-import { KIND } from "../engine/scheduler.ts";
-import type { Actor, Scheduler } from "../engine/scheduler.ts";
+import { KIND, type Actor, type Scheduler } from "../engine/scheduler.ts";
 import { wrapped } from "./wrapped-machine.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 

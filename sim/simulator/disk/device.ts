@@ -10,8 +10,7 @@ import type { DurableChange } from "./durable-state.ts";
 import type { Rng } from "../util/random.ts";
 import type { State } from "../engine/recorder.ts";
 import type { DiskModel } from "../schedule/schedule.ts";
-import { KIND } from "../engine/scheduler.ts";
-import type { Actor, Scheduler, SimEvent } from "../engine/scheduler.ts";
+import { KIND, type Actor, type Scheduler, type SimEvent } from "../engine/scheduler.ts";
 
 /** A pending operation. */
 interface Operation {

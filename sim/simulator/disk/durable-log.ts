@@ -9,10 +9,9 @@ import {
   HEADER_BYTES,
   recordAt,
   seedOf,
+  type FoundRecord,
 } from "../../../src/raft/storage/log/format.ts";
-import type { FoundRecord } from "../../../src/raft/storage/log/format.ts";
-import { DurableState } from "./durable-state.ts";
-import type { DurableChange } from "./durable-state.ts";
+import { DurableState, type DurableChange } from "./durable-state.ts";
 import type { Content, Names } from "./files.ts";
 
 /** A segment with a valid header. */

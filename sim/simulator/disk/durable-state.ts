@@ -3,8 +3,7 @@
  * recovery, so that the checks need not trust the node.
  */
 
-import { damages } from "../engine/trace.ts";
-import type { Damage } from "../engine/trace.ts";
+import { damages, type Damage } from "../engine/trace.ts";
 import type { Entry, EntryId, HardState, LogIndex, Term } from "../../../src/raft/core/types.ts";
 import type { FoundingRecord } from "../../../src/raft/core/founding.ts";
 import type { Change, Checkpoint, SnapshotMark } from "../../../src/raft/storage/log/format.ts";

@@ -15,8 +15,7 @@ import { MAX_CHUNK_BYTES } from "../../../src/raft/interfaces/storage.ts";
 import { bodyIn } from "../../../src/raft/codec/blocks.ts";
 import type { SnapshotMark } from "../../../src/raft/storage/log/format.ts";
 import type { MayDamage } from "./disk.ts";
-import { DurableLog } from "./durable-log.ts";
-import type { DurableRecord } from "./durable-log.ts";
+import { DurableLog, type DurableRecord } from "./durable-log.ts";
 import type { Content, Files } from "./files.ts";
 import type { Rng } from "../util/random.ts";
 

@@ -17,8 +17,7 @@ import type { DurableChange, DurableState } from "./durable-state.ts";
 import type { Rng } from "../util/random.ts";
 import type { DamageKind, DamagedRecords } from "../schedule/action.ts";
 import type { Actor } from "../engine/scheduler.ts";
-import { Files } from "./files.ts";
-import type { Content, Effect } from "./files.ts";
+import { Files, type Content, type Effect } from "./files.ts";
 import { GUARD, LogDamage } from "./log-damage.ts";
 
 /** A write to an existing part of a file. */

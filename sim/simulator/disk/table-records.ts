@@ -1,7 +1,6 @@
 /** The records of a simulated database, with all states to which a crash can return. */
 
-import { entriesIn, newLayer } from "../../../src/raft/tables/memory.ts";
-import type { Layer } from "../../../src/raft/tables/memory.ts";
+import { entriesIn, newLayer, type Layer } from "../../../src/raft/tables/memory.ts";
 import type { StoreKeys, TableChange, TableRecord } from "../../../src/raft/tables/records.ts";
 
 /** Small, so that a few records have several pages. */

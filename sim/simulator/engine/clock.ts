@@ -9,10 +9,8 @@
  */
 
 import type { Clock, Timer } from "../../../src/raft/interfaces/clock.ts";
-import { MILLION } from "../util/random.ts";
-import type { Rng } from "../util/random.ts";
-import { KIND } from "./scheduler.ts";
-import type { Actor, Scheduler, SimEvent } from "./scheduler.ts";
+import { MILLION, type Rng } from "../util/random.ts";
+import { KIND, type Actor, type Scheduler, type SimEvent } from "./scheduler.ts";
 
 /** The hardware clock of a node. The clocks of all its incarnations and services use it. */
 export class Oscillator {

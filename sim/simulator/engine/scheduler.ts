@@ -9,8 +9,7 @@
 
 import { MessageChannel } from "node:worker_threads";
 import { RollingHash } from "../util/rolling-hash.ts";
-import { steadyMs, wallClockMs } from "./wall-clock.ts";
-import type { SteadyClocks } from "./wall-clock.ts";
+import { steadyMs, wallClockMs, type SteadyClocks } from "./wall-clock.ts";
 
 /** A simulated process: one incarnation of a node, or a client. */
 export interface Actor {

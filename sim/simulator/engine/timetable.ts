@@ -1,7 +1,6 @@
 /** Runs planned actions at their times. */
 
-import { KIND } from "./scheduler.ts";
-import type { Scheduler } from "./scheduler.ts";
+import { KIND, type Scheduler } from "./scheduler.ts";
 
 /**
  * Calls `act` for each item at its time. Only the next item is in the scheduler's queue, because a short queue is

@@ -4,8 +4,7 @@
  */
 
 import type { LogIndex } from "../../../src/raft/core/types.ts";
-import { isWrite } from "./history.ts";
-import type { Call, HistoryExpectation, Operation } from "./history.ts";
+import { isWrite, type Call, type HistoryExpectation, type Operation } from "./history.ts";
 
 /** An executed command and its index. If the log contains copies of a command, only the first one was executed. */
 export interface GoldenCommand {

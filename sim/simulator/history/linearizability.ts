@@ -6,11 +6,9 @@
  * Rejected writes must not be visible to any operation. Unknown reads and local reads are ignored.
  */
 
-import type { Found, Operation } from "./history.ts";
-import { isWrite } from "./history.ts";
+import { isWrite, type Found, type Operation } from "./history.ts";
 import { RegisterModel } from "./register.ts";
-import { search } from "./search.ts";
-import type { SearchBudget, SearchResult } from "./search.ts";
+import { search, type SearchBudget, type SearchResult } from "./search.ts";
 
 export interface LinearizabilityOptions {
   /** Maximum number of stored configurations per key, of about 50 bytes each. Default: 1,000,000. */

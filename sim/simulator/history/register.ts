@@ -16,8 +16,7 @@ import type {
   Result,
 } from "./history.ts";
 import { Observable } from "./observable.ts";
-import { REFUSED } from "./search.ts";
-import type { SequentialModel } from "./search.ts";
+import { REFUSED, type SequentialModel } from "./search.ts";
 
 export const ABSENT: Found = Object.freeze({ value: undefined, index: undefined });
 

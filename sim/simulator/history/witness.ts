@@ -10,8 +10,7 @@
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import { resolveUnknown } from "./golden-log.ts";
 import type { GoldenCommand, GoldenViolation, PlacedOperation } from "./golden-log.ts";
-import { isWrite } from "./history.ts";
-import type { Found, Operation } from "./history.ts";
+import { isWrite, type Found, type Operation } from "./history.ts";
 import { ABSENT, execute, explain } from "./register.ts";
 
 export interface WitnessOptions {

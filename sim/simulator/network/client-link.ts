@@ -13,8 +13,7 @@ import type {
 import type { Relay, SimNetwork } from "./network.ts";
 import { Rng } from "../util/random.ts";
 import { digestOf } from "../util/rolling-hash.ts";
-import { KIND } from "../engine/scheduler.ts";
-import type { Actor } from "../engine/scheduler.ts";
+import { KIND, type Actor } from "../engine/scheduler.ts";
 
 /** All connections of clients, and the faults between clients and nodes. */
 export class ClientNetwork {

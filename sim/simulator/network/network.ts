@@ -17,14 +17,12 @@ import type {
   TransportContext,
   TransportHandler,
 } from "../../../src/raft/interfaces/transport.ts";
-import { Link } from "./link.ts";
-import type { LinkQuality, Stream } from "./link.ts";
+import { Link, type LinkQuality, type Stream } from "./link.ts";
 import { Rng } from "../util/random.ts";
 import { digestOf } from "../util/rolling-hash.ts";
 import { Addresses, FOREIGN_ADDRESS } from "./addresses.ts";
 import type { NetworkModel } from "../schedule/schedule.ts";
-import { KIND } from "../engine/scheduler.ts";
-import type { Actor, Scheduler } from "../engine/scheduler.ts";
+import { KIND, type Actor, type Scheduler } from "../engine/scheduler.ts";
 import type { LossReason, Packet } from "../engine/trace.ts";
 
 export interface NetworkHooks {

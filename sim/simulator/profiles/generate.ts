@@ -3,13 +3,11 @@
 import { generateForDefinitions } from "../raft/definitions.ts";
 import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
 import { withOtherOptions } from "../schedule/different-options.ts";
-import { generateForRaft, generateWith } from "../schedule/generate.ts";
-import type { GenerateOptions } from "../schedule/generate.ts";
+import { generateForRaft, generateWith, type GenerateOptions } from "../schedule/generate.ts";
 import { generateForPlatform } from "../schedule/generate-platform.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
-import { DRILL_NAMES } from "../schedule/schedule.ts";
-import type { Profile, Schedule } from "../schedule/schedule.ts";
+import { DRILL_NAMES, type Profile, type Schedule } from "../schedule/schedule.ts";
 import { withUpkeep } from "../schedule/upkeep.ts";
 import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts";
 import { hostile } from "../store/features/hostile/hostile.ts";

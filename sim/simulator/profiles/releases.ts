@@ -1,8 +1,7 @@
 /** Draws the schedules of the profile `releases`: short runs that deploy, withdraw or roll back one kind of edit, and do little else. */
 
 import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
-import { generateWith } from "../schedule/generate.ts";
-import type { GenerateOptions } from "../schedule/generate.ts";
+import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import { indexes } from "../store/features/indexes/indexes.ts";
 import { migrations } from "../store/features/migrations.ts";

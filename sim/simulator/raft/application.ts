@@ -6,8 +6,7 @@ import type { Application, ApplicationMember } from "../cluster/application.ts";
 import { ChecksumChecks } from "./checks.ts";
 import { checksumMachine, jsonChecksumMachine, usesJson } from "./machine.ts";
 import { notedMachine, usesNotes } from "./noted-machine.ts";
-import { DirectWorkload } from "./workload.ts";
-import type { DirectCall } from "./workload.ts";
+import { DirectWorkload, type DirectCall } from "./workload.ts";
 import type { ExtendedCluster, ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 /** Time in microseconds for which a new release needs a vote. */

@@ -28,13 +28,10 @@ import type { ApplicationChecks } from "../safety/application-checks.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { withRollout } from "../schedule/deployment.ts";
-import { generateWith } from "../schedule/generate.ts";
-import type { GenerateOptions } from "../schedule/generate.ts";
-import { addressOf } from "../schedule/schedule.ts";
-import type { Schedule } from "../schedule/schedule.ts";
+import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
+import { addressOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
-import { DirectWorkload } from "./workload.ts";
-import type { DirectCall, Send } from "./workload.ts";
+import { DirectWorkload, type DirectCall, type Send } from "./workload.ts";
 
 /** A command as `apply` has seen it. */
 type Row = readonly [id: number, index: number, version: number];

@@ -7,8 +7,7 @@ import type { FinalCall, Workload, WorkloadWorld } from "../cluster/application.
 import { codeOf } from "../engine/recorder.ts";
 import { KIND } from "../engine/scheduler.ts";
 import { onTime } from "../engine/timetable.ts";
-import { newOperation } from "../engine/trace.ts";
-import type { ClientOperation } from "../engine/trace.ts";
+import { newOperation, type ClientOperation } from "../engine/trace.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import type { PlannedOperation } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";

@@ -3,13 +3,13 @@
 import type { Damage } from "../engine/trace.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { plural } from "../util/plural.ts";
-import { isPlatformAction } from "../schedule/action.ts";
-import type {
-  Action,
-  MemberActionType,
-  PlatformAction,
-  ReplacementType,
-  Target,
+import {
+  isPlatformAction,
+  type Action,
+  type MemberActionType,
+  type PlatformAction,
+  type ReplacementType,
+  type Target,
 } from "../schedule/action.ts";
 
 /** Describes a fault, such as `n1 is cut off`. `nodes` are the nodes that the fault applies to. */

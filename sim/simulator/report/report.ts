@@ -5,20 +5,20 @@
  * This file converts events to the data of the page. `report-page.ts` and `page/` draw it.
  */
 
-import type {
-  FaultSpan,
-  Mark,
-  Message,
-  NodeSpan,
-  OperationSpan,
-  ReportData,
-  ServiceBar,
+import {
+  reportPage,
+  type FaultSpan,
+  type Mark,
+  type Message,
+  type NodeSpan,
+  type OperationSpan,
+  type ReportData,
+  type ServiceBar,
 } from "./report-page.ts";
 import { idOf } from "../schedule/schedule.ts";
 import { causalPast } from "../engine/causal-past.ts";
 import { plural } from "../util/plural.ts";
 import { damageText, faultText } from "./fault-words.ts";
-import { reportPage } from "./report-page.ts";
 import type { Outcome } from "../cluster/outcome.ts";
 import { nodesOf, returnText, storyOf } from "./story.ts";
 import type { TraceEvent } from "../engine/trace.ts";

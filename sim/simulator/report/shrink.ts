@@ -7,8 +7,7 @@ import { runProfile } from "../profiles/run.ts";
 import { plural } from "../util/plural.ts";
 import { decisionsOf, weightOf } from "../schedule/schedule-edits.ts";
 import type { Schedule } from "../schedule/schedule.ts";
-import { smaller, START, untilViolation } from "./simplify.ts";
-import type { Progress } from "./simplify.ts";
+import { smaller, START, untilViolation, type Progress } from "./simplify.ts";
 import type { Violation } from "../engine/trace.ts";
 
 export interface ShrinkOptions {

@@ -3,12 +3,11 @@
  * caused the violation. It is meant for shrunk runs. For longer runs, it shows only the most important events.
  */
 
-import { idOf } from "../schedule/schedule.ts";
+import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { causalPast } from "../engine/causal-past.ts";
 import { plural } from "../util/plural.ts";
 import { damageText, faultText, listText } from "./fault-words.ts";
 import { decisionsOf } from "../schedule/schedule-edits.ts";
-import type { Schedule } from "../schedule/schedule.ts";
 import type { ClientOperation, TraceEvent, Violation } from "../engine/trace.ts";
 
 const MAX_LINES = 24;

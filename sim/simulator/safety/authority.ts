@@ -7,8 +7,7 @@
 import type { RaftState } from "../../../src/raft/core/state.ts";
 import type { NodeId, Term } from "../../../src/raft/core/types.ts";
 import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
-import { configurationIn, isQuorum } from "./ghost.ts";
-import type { Ghost, NodeView } from "./ghost.ts";
+import { configurationIn, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 
 /**
  * Maximum time without responses from a quorum, in minimum election timeouts. Two quorum checks fit into it, even if

@@ -19,8 +19,7 @@ import type {
   SnapshotMeta,
 } from "../../../src/raft/core/types.ts";
 import { deepEqual } from "../util/deep-equal.ts";
-import { countsFor, idText, isQuorum } from "./ghost.ts";
-import type { Ghost, NodeView } from "./ghost.ts";
+import { countsFor, idText, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 import type { LogMirror } from "./log-mirror.ts";
 
 type Terms = Pick<LogMirror, "termAt">;

@@ -6,8 +6,7 @@
 
 import type { RaftState } from "../../../src/raft/core/state.ts";
 import type { Configuration } from "../../../src/raft/core/types.ts";
-import { configurationIn, idText, isQuorum } from "./ghost.ts";
-import type { Ghost, NodeView } from "./ghost.ts";
+import { configurationIn, idText, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 import type { LogMirror } from "./log-mirror.ts";
 
 /**

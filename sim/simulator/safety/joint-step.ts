@@ -6,8 +6,7 @@
 import type { RaftState } from "../../../src/raft/core/state.ts";
 import type { NodeId, Term } from "../../../src/raft/core/types.ts";
 import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
-import { configurationIn, isQuorum } from "./ghost.ts";
-import type { Ghost, NodeView } from "./ghost.ts";
+import { configurationIn, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 
 /** Maximum time since the last response, in minimum election timeouts. The nodes allow half of it. */
 const HEARD_WITHIN = 2;

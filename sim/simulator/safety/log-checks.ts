@@ -7,8 +7,7 @@
 import type { RaftState } from "../../../src/raft/core/state.ts";
 import type { Entry } from "../../../src/raft/core/types.ts";
 import { checkConfigurationChange } from "./configuration.ts";
-import { idText, sameEntry } from "./ghost.ts";
-import type { Ghost, NodeView } from "./ghost.ts";
+import { idText, sameEntry, type Ghost, type NodeView } from "./ghost.ts";
 import type { LogChange, LogMirror } from "./log-mirror.ts";
 
 /**

@@ -3,8 +3,7 @@
  * first entry object that is already known.
  */
 
-import { termAt } from "../../../src/raft/core/log.ts";
-import type { Log } from "../../../src/raft/core/log.ts";
+import { termAt, type Log } from "../../../src/raft/core/log.ts";
 import type { Entry, LogIndex, Term } from "../../../src/raft/core/types.ts";
 
 export interface LogChange {

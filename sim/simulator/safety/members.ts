@@ -18,8 +18,7 @@ import type {
 } from "../../../src/raft/core/types.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";
 import { deepEqual } from "../util/deep-equal.ts";
-import { idText } from "./ghost.ts";
-import type { Ghost, NodeView } from "./ghost.ts";
+import { idText, type Ghost, type NodeView } from "./ghost.ts";
 
 /** Checks a configuration that is committed for the first time, before it becomes a part of the golden log. */
 export function checkMembersCommitted(

@@ -13,8 +13,7 @@ import type { FoundingMessage, PeerMessage } from "../../../src/raft/interfaces/
 import type { Verification } from "../../../src/raft/interfaces/verification.ts";
 import { describeVerification } from "../../../src/raft/parts/verification/verdict.ts";
 import { deepEqual } from "../util/deep-equal.ts";
-import { idText, sameEntry } from "./ghost.ts";
-import type { Ghost, NodeView } from "./ghost.ts";
+import { idText, sameEntry, type Ghost, type NodeView } from "./ghost.ts";
 import { Refusals } from "./refusals.ts";
 import { Repetition } from "./repetition.ts";
 

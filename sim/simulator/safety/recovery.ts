@@ -19,8 +19,7 @@ import type {
 } from "../../../src/raft/core/types.ts";
 import type { CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
 import { deepEqual } from "../util/deep-equal.ts";
-import { idText, isQuorum } from "./ghost.ts";
-import type { Ghost, NodeView } from "./ghost.ts";
+import { idText, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 
 /** Asks the code under test. Returns the member whose log it keeps, or the reason for its refusal. */
 export type Choose = (survivors: readonly NodeView[], lost: readonly string[]) => NodeView | string;

@@ -3,7 +3,7 @@
  * get a pattern of faults that belong together.
  */
 
-import type { FaultContext } from "./patterns.ts";
+import { LONGER_THAN_TIMEOUTS, PATTERNS, repeat, type FaultContext } from "./patterns.ts";
 import { drawLonePattern } from "./lone-patterns.ts";
 import {
   drawMemberChanges,
@@ -11,11 +11,9 @@ import {
   withStrandedLearner,
 } from "./generate-members.ts";
 import { drawReplacements } from "./generate-replacements.ts";
-import { LONGER_THAN_TIMEOUTS, PATTERNS, repeat } from "./patterns.ts";
 import type { Rng } from "../util/random.ts";
-import { TRIGGER_EVENTS } from "./schedule.ts";
+import { TRIGGER_EVENTS, type Fault, type FaultProfile, type When } from "./schedule.ts";
 import { DAMAGED_RECORDS, SMALL_BYTES } from "./action.ts";
-import type { Fault, FaultProfile, When } from "./schedule.ts";
 import type {
   Action,
   ActionType,

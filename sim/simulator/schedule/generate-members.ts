@@ -4,8 +4,7 @@
 
 import type { FaultContext } from "./patterns.ts";
 import type { Rng } from "../util/random.ts";
-import { MEMBER_EVENTS } from "./schedule.ts";
-import type { Fault, When } from "./schedule.ts";
+import { MEMBER_EVENTS, type Fault, type When } from "./schedule.ts";
 import type { Action } from "./action.ts";
 
 type Draft = Omit<Fault, "id">;

@@ -2,8 +2,7 @@
 
 import { Rng } from "../util/random.ts";
 import type { Action, Target } from "./action.ts";
-import { generateWith } from "./generate.ts";
-import type { GenerateOptions } from "./generate.ts";
+import { generateWith, type GenerateOptions } from "./generate.ts";
 import { MEMBER_EVENTS } from "./schedule.ts";
 import type { Fault, PlatformModel, Schedule, When } from "./schedule.ts";
 

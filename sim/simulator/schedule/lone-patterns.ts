@@ -5,8 +5,7 @@
  */
 
 import { MAX_LEASE_DRIFT_PPM } from "./leases.ts";
-import { LONGER_THAN_TIMEOUTS, repeat } from "./patterns.ts";
-import type { FaultContext } from "./patterns.ts";
+import { LONGER_THAN_TIMEOUTS, repeat, type FaultContext } from "./patterns.ts";
 import type { Rng } from "../util/random.ts";
 import type { Fault, When } from "./schedule.ts";
 import type { Action, Target } from "./action.ts";

@@ -1,7 +1,6 @@
 /** Turns the coverage that V8 writes into the lines of each source file that have run, and those that have not. */
 
-import { SourceMap } from "node:module";
-import type { SourceMapPayload } from "node:module";
+import { SourceMap, type SourceMapPayload } from "node:module";
 
 /** A part of a script, in UTF-16 code units, and how often it has run. */
 export interface Range {

@@ -9,8 +9,7 @@ import type { SourceMapPayload } from "node:module";
 import { join, posix, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { scratchFolder } from "../../simulator/util/scratch.ts";
-import { gapsIn, linesOf } from "./lines.ts";
-import type { Line, Range } from "./lines.ts";
+import { gapsIn, linesOf, type Line, type Range } from "./lines.ts";
 import { canBeSimulated } from "./scope.ts";
 
 const USAGE = `usage: npm run tool -- coverage [--lines] [options of npm run sim]

@@ -7,10 +7,8 @@ import type { Message } from "../../../src/raft/core/message.ts";
 import type { Configuration, Member, MembershipChange } from "../../../src/raft/core/types.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
 import type { Budget } from "./budget.ts";
-import { afterMove, newServer } from "./server.ts";
-import type { Move, Server, ServerOptions } from "./server.ts";
-import { checkMove } from "./world-properties.ts";
-import type { Past } from "./world-properties.ts";
+import { afterMove, newServer, type Move, type Server, type ServerOptions } from "./server.ts";
+import { checkMove, type Past } from "./world-properties.ts";
 
 export interface Setup {
   readonly nodes: number;

@@ -4,9 +4,8 @@
 
 import { Violation } from "./violation.ts";
 import { Visited } from "./visited.ts";
-import { stepsOf, Worlds } from "./world.ts";
+import { stepsOf, Worlds, type Step } from "./world.ts";
 import type { Setup } from "./beginning.ts";
-import type { Step } from "./world.ts";
 
 export interface Progress {
   /** Number of worlds that were reached. */

@@ -13,8 +13,7 @@
 import type { Message } from "../../../src/raft/core/message.ts";
 import type { RaftOptions } from "../../../src/raft/core/options.ts";
 import { nextConfiguration } from "../../../src/raft/core/membership.ts";
-import { configurationOf } from "../../../src/raft/core/state.ts";
-import type { Leadership, RaftState } from "../../../src/raft/core/state.ts";
+import { configurationOf, type Leadership, type RaftState } from "../../../src/raft/core/state.ts";
 import type { NodeId } from "../../../src/raft/core/types.ts";
 import type { Server } from "./server.ts";
 

@@ -14,12 +14,10 @@ import {
   nextStep,
   recorded,
   startFounding,
-} from "../../../src/raft/core/founding.ts";
-import type {
-  Founding,
-  FoundingRecord,
-  FoundingState,
-  FoundingStep,
+  type Founding,
+  type FoundingRecord,
+  type FoundingState,
+  type FoundingStep,
 } from "../../../src/raft/core/founding.ts";
 import { Violation } from "./violation.ts";
 

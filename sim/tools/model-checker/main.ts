@@ -6,8 +6,7 @@
 import { parseArgs } from "node:util";
 import { messageOf } from "../../../src/raft/errors.ts";
 import { parseInteger } from "../../simulator/util/parse-integer.ts";
-import { explore } from "./explore.ts";
-import type { Exploration } from "./explore.ts";
+import { explore, type Exploration } from "./explore.ts";
 import { exploreFounding } from "./founding.ts";
 import { storyOf } from "./story.ts";
 import type { Setup } from "./beginning.ts";

@@ -6,17 +6,13 @@
 import type { Message } from "../../../src/raft/core/message.ts";
 import type { NodeId } from "../../../src/raft/core/types.ts";
 import { amountOf } from "./budget.ts";
-import { fingerprintOf, fingerprintOfMessage } from "./fingerprint.ts";
-import type { Naming } from "./fingerprint.ts";
-import { Interner } from "./interner.ts";
-import type { Interned } from "./interner.ts";
+import { fingerprintOf, fingerprintOfMessage, type Naming } from "./fingerprint.ts";
+import { Interner, type Interned } from "./interner.ts";
 import { remainderOf, standingOf } from "./relevance.ts";
-import { afterMove, forgetSent } from "./server.ts";
-import type { Move, Server } from "./server.ts";
+import { afterMove, forgetSent, type Move, type Server } from "./server.ts";
 import { checkStep } from "./server-properties.ts";
 import { Violation } from "./violation.ts";
-import { concernsHistory, traceOf } from "./world-properties.ts";
-import type { Past } from "./world-properties.ts";
+import { concernsHistory, traceOf, type Past } from "./world-properties.ts";
 
 /** A state of a server, which can occur in many worlds. */
 export interface Member extends Interned<Server> {

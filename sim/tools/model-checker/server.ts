@@ -8,8 +8,7 @@
  */
 
 import { checkMessage, checkWrite } from "./disk-properties.ts";
-import { defaultRaftOptions } from "../../../src/raft/core/options.ts";
-import type { RaftOptions } from "../../../src/raft/core/options.ts";
+import { defaultRaftOptions, type RaftOptions } from "../../../src/raft/core/options.ts";
 import { dropFromTail, emptySnapshot } from "../../../src/raft/core/log.ts";
 import type { Message } from "../../../src/raft/core/message.ts";
 import { Raft } from "../../../src/raft/core/raft.ts";

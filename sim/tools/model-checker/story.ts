@@ -4,10 +4,8 @@ import { plural } from "../../simulator/util/plural.ts";
 import { textOf } from "../../simulator/engine/recorder.ts";
 import { idText } from "../../simulator/safety/ghost.ts";
 import type { Found } from "./explore.ts";
-import { afterMove } from "./server.ts";
-import type { Move, Server } from "./server.ts";
-import { beginningOf } from "./beginning.ts";
-import type { Setup } from "./beginning.ts";
+import { afterMove, type Move, type Server } from "./server.ts";
+import { beginningOf, type Setup } from "./beginning.ts";
 import type { Step } from "./world.ts";
 
 export function storyOf(setup: Setup, { violation, steps }: Found): string {

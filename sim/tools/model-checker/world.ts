@@ -3,22 +3,16 @@
  * happen.
  */
 
-import { beginningOf } from "./beginning.ts";
-import type { Beginning, Setup } from "./beginning.ts";
+import { beginningOf, type Beginning, type Setup } from "./beginning.ts";
 import { amountOf, covers } from "./budget.ts";
-import { fingerprintOf, fingerprintOfMessage, renamedJson } from "./fingerprint.ts";
-import type { Naming } from "./fingerprint.ts";
-import { Interner, namingsOf } from "./interner.ts";
-import type { Interned } from "./interner.ts";
-import { Members } from "./members.ts";
-import type { Outcome, Packet } from "./members.ts";
-import { Sites } from "./sites.ts";
-import type { Effect, Sequence, Site } from "./sites.ts";
+import { fingerprintOf, fingerprintOfMessage, renamedJson, type Naming } from "./fingerprint.ts";
+import { Interner, namingsOf, type Interned } from "./interner.ts";
+import { Members, type Outcome, type Packet } from "./members.ts";
+import { Sites, type Effect, type Sequence, type Site } from "./sites.ts";
 import { Violation } from "./violation.ts";
 import { checkMove, checkPair, checkStillDurable, losesEntries } from "./world-properties.ts";
 import type { Past } from "./world-properties.ts";
-import { canHurry } from "./server.ts";
-import type { Move } from "./server.ts";
+import { canHurry, type Move } from "./server.ts";
 
 /** One move of one server. */
 export interface Step {

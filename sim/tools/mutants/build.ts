@@ -3,8 +3,7 @@
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { transformSync } from "esbuild";
-import { changed } from "./mutant.ts";
-import type { Change } from "./mutant.ts";
+import { changed, type Change } from "./mutant.ts";
 
 const BUILD = ["dist/src", "dist/sim", "package.json"];
 

@@ -4,8 +4,7 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { witnessOf } from "./hunt.ts";
-import type { Hunt } from "./hunt.ts";
+import { witnessOf, type Hunt } from "./hunt.ts";
 import type { Mutant } from "./mutant.ts";
 
 /** The sets of bounds. Events that a set does not mention are those of `DEFAULT_BOUNDS`: two elections and nothing else. */

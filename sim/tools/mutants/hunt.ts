@@ -1,7 +1,6 @@
 /** Runs the simulator of a mutant, seed by seed, until a property is violated or the budget is used up. */
 
-import { spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
 import type { Mutant } from "./mutant.ts";

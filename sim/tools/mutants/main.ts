@@ -13,14 +13,10 @@ import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../../simulator/util
 import { build, takeSources } from "./build.ts";
 import { exploreAll, isExplorable } from "./exploring.ts";
 import { listed, record } from "./found.ts";
-import { hunt } from "./hunt.ts";
-import type { Budget, Hunt } from "./hunt.ts";
-import { readMutants, WITHOUT_ASSERTIONS } from "./mutant.ts";
-import type { Mutant } from "./mutant.ts";
-import { shareText, shrinkFind, shrinkingText } from "./shrinking.ts";
-import type { Shrinking } from "./shrinking.ts";
-import { header, isMissed, row, scoreOf } from "./table.ts";
-import type { Verdict } from "./table.ts";
+import { hunt, type Budget, type Hunt } from "./hunt.ts";
+import { readMutants, WITHOUT_ASSERTIONS, type Mutant } from "./mutant.ts";
+import { shareText, shrinkFind, shrinkingText, type Shrinking } from "./shrinking.ts";
+import { header, isMissed, row, scoreOf, type Verdict } from "./table.ts";
 
 const USAGE = `usage: npm run mutants -- [options]
 

@@ -6,11 +6,9 @@
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { encodeQuery, limitSize, MAX_QUERY_BYTES } from "../protocol/requests.ts";
-import { callRules, checkOptions, readRules } from "../util/check-options.ts";
+import { callRules, checkOptions, readRules, type Rules } from "../util/check-options.ts";
 import { warnOfJsonBug } from "../util/logging.ts";
-import type { Bounds } from "../util/bounds.ts";
-import { BOUNDS } from "../util/bounds.ts";
-import type { Rules } from "../util/check-options.ts";
+import { BOUNDS, type Bounds } from "../util/bounds.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { KnownCluster } from "./known-cluster.ts";
 import { ReadRequest, WriteRequest } from "./operation.ts";

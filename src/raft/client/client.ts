@@ -20,18 +20,15 @@ import type {
   ReadArguments,
   ResultOf,
 } from "../interfaces/results.ts";
-import { resultFor } from "../interfaces/state-machine.ts";
-import type { StateMachine } from "../interfaces/state-machine.ts";
+import { resultFor, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
-import { encodeMemberRequest } from "../protocol/requests.ts";
-import type { MemberRequest } from "../protocol/requests.ts";
+import { encodeMemberRequest, type MemberRequest } from "../protocol/requests.ts";
 import type { CallOptions, ConnectOptions, ReadOptions } from "./options.ts";
-import { membersFrom, statusFrom } from "../protocol/status.ts";
-import type { RemoteStatus } from "../protocol/status.ts";
+import { membersFrom, statusFrom, type RemoteStatus } from "../protocol/status.ts";
 
 const VERIFY_TIMEOUT_MS = 3_600_000;
 

@@ -9,14 +9,12 @@
  * no longer gets the log still answers local reads and requests for its status.
  */
 
-import { isRaftError, messageOf, RaftError } from "../errors.ts";
-import type { LeaderHint } from "../errors.ts";
+import { isRaftError, messageOf, RaftError, type LeaderHint } from "../errors.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { decodeResponses } from "../protocol/responses.ts";
 import type { ClientResponse, ClusterInfo, TimelineInfo } from "../protocol/responses.ts";
-import { bodyBytes, encodeRequests } from "../protocol/requests.ts";
-import type { TimedRequest } from "../protocol/requests.ts";
+import { bodyBytes, encodeRequests, type TimedRequest } from "../protocol/requests.ts";
 import { Ring } from "../util/ring.ts";
 import { onAbort, Scope } from "../util/scope.ts";
 

@@ -16,8 +16,7 @@ import type { Clock } from "../interfaces/clock.ts";
 import { retryChannel } from "../util/diagnostics-channels.ts";
 import type { Route } from "./connection.ts";
 import type { KnownCluster } from "./known-cluster.ts";
-import { MAX_ADDRESSES } from "../protocol/responses.ts";
-import type { ClusterInfo } from "../protocol/responses.ts";
+import { MAX_ADDRESSES, type ClusterInfo } from "../protocol/responses.ts";
 
 interface Attempt {
   readonly address: string;

@@ -4,12 +4,10 @@
  * During an overload, the client refuses the calls that have waited too long in its queues. Each request tells the node how long it may wait there.
  */
 
-import { rejection } from "../errors.ts";
-import type { RaftError } from "../errors.ts";
+import { rejection, type RaftError } from "../errors.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 import { URGENT } from "../protocol/requests.ts";
-import { atLimit, BOUNDS } from "../util/bounds.ts";
-import type { Bounds } from "../util/bounds.ts";
+import { atLimit, BOUNDS, type Bounds } from "../util/bounds.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
 import { PATIENCE, Shedder } from "../util/load-shedding.ts";
 import { isVital, laneOf, Operation } from "./operation.ts";

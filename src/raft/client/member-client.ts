@@ -8,17 +8,14 @@ import type { CapturedState, FirstState } from "../interfaces/state-machine.ts";
 import { TO_MEMBER } from "../util/address.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import type { Repaired } from "../interfaces/verification.ts";
-import { encodeMemberRequest } from "../protocol/requests.ts";
-import type { RequestBody } from "../protocol/requests.ts";
+import { encodeMemberRequest, type RequestBody } from "../protocol/requests.ts";
 import { TARGET_FRAME_BYTES } from "../protocol/responses.ts";
-import { membersFrom, statusFrom } from "../protocol/status.ts";
-import type { RemoteStatus } from "../protocol/status.ts";
+import { membersFrom, statusFrom, type RemoteStatus } from "../protocol/status.ts";
 import { identifier, listOf, throwIfInvalid, withOptions } from "../util/check-options.ts";
 import { onAbort, pause, Scope } from "../util/scope.ts";
 import { Calls } from "./calls.ts";
 import { MemberConnection } from "./member-connection.ts";
-import { clientSettingsOf } from "./options.ts";
-import type { RaftClientOptions } from "./options.ts";
+import { clientSettingsOf, type RaftClientOptions } from "./options.ts";
 
 /** Time in milliseconds between two attempts to reach a member through another one. */
 const RETRY_MS = 200;

@@ -1,15 +1,12 @@
 /** Connections for single questions to one member, without sessions and retries. */
 
 import { arrayFrom, malformed, naturalFrom, stringFrom } from "../codec/msgpack.ts";
-import { rejection } from "../errors.ts";
-import type { RaftError } from "../errors.ts";
+import { rejection, type RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
-import type { RequestBody } from "../protocol/requests.ts";
-import { encodeQuery } from "../protocol/requests.ts";
+import { encodeQuery, type RequestBody } from "../protocol/requests.ts";
 import type { ClientResponse, DoneResponse } from "../protocol/responses.ts";
-import { statusFrom } from "../protocol/status.ts";
-import type { RemoteStatus } from "../protocol/status.ts";
+import { statusFrom, type RemoteStatus } from "../protocol/status.ts";
 import { pause } from "../util/scope.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ClientSettings } from "./options.ts";

@@ -19,13 +19,11 @@
  */
 
 import { onAbort } from "../util/scope.ts";
-import { RaftError } from "../errors.ts";
+import { RaftError, type RaftErrorCode } from "../errors.ts";
 import type { LogIndex, Confirmation } from "../core/types.ts";
-import type { RaftErrorCode } from "../errors.ts";
 import type { ClientSession } from "./session.ts";
 import type { ReadType } from "../protocol/requests.ts";
-import { PATIENCE } from "../util/load-shedding.ts";
-import type { Patience } from "../util/load-shedding.ts";
+import { PATIENCE, type Patience } from "../util/load-shedding.ts";
 
 export type OperationRequest =
   /** A command for the log, sent in a session. */

@@ -3,8 +3,7 @@
 import type { Term } from "../core/types.ts";
 import type { LeaderHint } from "../errors.ts";
 import { addressFrom } from "../util/address.ts";
-import { clockMethods, systemClock } from "../interfaces/clock.ts";
-import type { Clock } from "../interfaces/clock.ts";
+import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import { systemRandom } from "../util/random.ts";
 import {
   anyFunction,
@@ -17,8 +16,8 @@ import {
   must,
   oneOf,
   withDefaults,
+  type Rules,
 } from "../util/check-options.ts";
-import type { Rules } from "../util/check-options.ts";
 import type { ClientLink } from "../interfaces/transport.ts";
 import { TcpClientLink } from "../transport/tcp-client.ts";
 import { backoffMs } from "../util/promises.ts";

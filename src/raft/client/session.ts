@@ -7,8 +7,7 @@
  */
 
 import type { LogIndex } from "../core/types.ts";
-import { retryDelay } from "./options.ts";
-import type { ClientSettings } from "./options.ts";
+import { retryDelay, type ClientSettings } from "./options.ts";
 import { randomBits } from "../util/random.ts";
 import { DEFAULT_RESULTS_PER_SESSION } from "../codec/sessions.ts";
 

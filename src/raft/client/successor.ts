@@ -8,15 +8,12 @@
  */
 
 import { unpackChecked } from "../codec/rules.ts";
-import { rejection } from "../errors.ts";
-import type { LeaderHint } from "../errors.ts";
+import { rejection, type LeaderHint } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import { encodeMemberRequest } from "../protocol/requests.ts";
-import { successorRule } from "../protocol/responses.ts";
-import type { Sender } from "../protocol/responses.ts";
+import { successorRule, type Sender } from "../protocol/responses.ts";
 import { onAbort, Scope } from "../util/scope.ts";
-import { lateTimers } from "./connection.ts";
-import type { ClientConnection } from "./connection.ts";
+import { lateTimers, type ClientConnection } from "./connection.ts";
 import type { KnownCluster } from "./known-cluster.ts";
 import { MemberConnection } from "./member-connection.ts";
 import type { ClientSettings, LeaderAfter } from "./options.ts";

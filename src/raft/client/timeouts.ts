@@ -3,8 +3,7 @@
 import type { RaftError } from "../errors.ts";
 import type { ClientConnection } from "./connection.ts";
 import type { Endpoints } from "./endpoints.ts";
-import { isForAnyNode } from "./operation.ts";
-import type { Operation, RequestOwner } from "./operation.ts";
+import { isForAnyNode, type Operation, type RequestOwner } from "./operation.ts";
 
 /** The observations of a client that can explain a timeout. */
 interface Signs {

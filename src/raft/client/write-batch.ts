@@ -8,8 +8,7 @@
  */
 
 import type { Operation, Batcher, SharedCommand, WriteRequest } from "./operation.ts";
-import { atLimit } from "../util/bounds.ts";
-import type { Bounds } from "../util/bounds.ts";
+import { atLimit, type Bounds } from "../util/bounds.ts";
 
 export class Batch implements SharedCommand {
   /** The calls of this batch in queue order, including calls that have already ended. */

@@ -11,8 +11,7 @@
 import { crc32 } from "node:zlib";
 import type { Configuration, EncodedBytes, Entry } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
-import { oneOf, optional, trueOrFalse } from "../util/check-options.ts";
-import type { Rule } from "../util/check-options.ts";
+import { oneOf, optional, trueOrFalse, type Rule } from "../util/check-options.ts";
 import { decode, encode } from "./msgpack.ts";
 import { arrayOf, fields, pack, sparse, textOf, unpackChecked } from "./rules.ts";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "./bytes.ts";

@@ -1,7 +1,6 @@
 /** Encoding rules for checksums and verification results. They are used in messages between members, in the status, and on disk. */
 
-import { optional, trueOrFalse } from "../util/check-options.ts";
-import type { Rule } from "../util/check-options.ts";
+import { optional, trueOrFalse, type Rule } from "../util/check-options.ts";
 import { anyText, arrayOf, fields, namedFields, natural } from "./rules.ts";
 
 /** Maximum number of parts of a checksum. */

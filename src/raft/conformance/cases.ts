@@ -8,8 +8,7 @@
  */
 
 import assert from "node:assert/strict";
-import { isRaftError } from "../errors.ts";
-import type { RaftErrorCode } from "../errors.ts";
+import { isRaftError, type RaftErrorCode } from "../errors.ts";
 import type { Configuration, ConfigurationEntry, Entry, SnapshotMeta } from "../core/types.ts";
 
 /** One requirement of an interface and its test. */

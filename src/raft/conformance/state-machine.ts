@@ -12,8 +12,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { AppliedCommand, StateMachine } from "../interfaces/state-machine.ts";
 import { encodeSessionCommand } from "../codec/sessions.ts";
 import { withSessions } from "../server/sessions.ts";
-import { casesOf, EVERY_BYTE } from "./cases.ts";
-import type { ConformanceCase, Tests } from "./cases.ts";
+import { casesOf, EVERY_BYTE, type ConformanceCase, type Tests } from "./cases.ts";
 import { Tested } from "./tested-machine.ts";
 
 /** The state machine under test, with commands and queries for it. */

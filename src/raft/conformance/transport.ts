@@ -16,8 +16,7 @@ import { assertRejects, casesOf, command, plain, snapshotAt } from "./cases.ts";
 import type { ConformanceCase, Tests } from "./cases.ts";
 import { Client, heartbeat, messagesOfEveryType, peerAt, World } from "./transport-world.ts";
 import type { Node, TransportFixture } from "./transport-world.ts";
-import type { RaftErrorCode } from "../errors.ts";
-import { isRaftError } from "../errors.ts";
+import { isRaftError, type RaftErrorCode } from "../errors.ts";
 
 export type { TransportFixture };
 

@@ -6,8 +6,7 @@ import { sendAfterLog, sendAfterVote, truncateLog } from "./durability.ts";
 import { append, lastAtMost, termAt } from "./log.ts";
 import type { AppendEntries, AppendEntriesResponse } from "./message.ts";
 import { followLeader } from "./role.ts";
-import { headerTo } from "./state.ts";
-import type { RaftState } from "./state.ts";
+import { headerTo, type RaftState } from "./state.ts";
 import type { Entry, LogIndex } from "./types.ts";
 
 export function onAppendEntries(state: RaftState, message: AppendEntries): void {

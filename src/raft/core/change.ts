@@ -24,8 +24,7 @@ import { newProgress } from "./progress.ts";
 import { majority } from "./quorum.ts";
 import type { ChangeAnswer, Input } from "./ready.ts";
 import { nextEntryId } from "./role.ts";
-import { configurationOf } from "./state.ts";
-import type { Leadership, RaftState } from "./state.ts";
+import { configurationOf, type Leadership, type RaftState } from "./state.ts";
 import { handOver, isRetired } from "./transfer.ts";
 import type { Configuration, LogIndex, NodeId } from "./types.ts";
 

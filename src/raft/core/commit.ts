@@ -5,8 +5,7 @@ import { sizeOf, tailEntries, termAt } from "./log.ts";
 import type { Progress } from "./progress.ts";
 import { quorumValue } from "./quorum.ts";
 import { timeHolder } from "./slow-holders.ts";
-import { configurationOf } from "./state.ts";
-import type { Leadership, RaftState } from "./state.ts";
+import { configurationOf, type Leadership, type RaftState } from "./state.ts";
 import type { LogIndex, NodeId } from "./types.ts";
 
 /**

@@ -25,8 +25,7 @@ import {
   OVERDUE_HEARTBEATS,
   setElectionDeadline,
 } from "./role.ts";
-import { configurationOf, headerTo } from "./state.ts";
-import type { RaftState } from "./state.ts";
+import { configurationOf, headerTo, type RaftState } from "./state.ts";
 import type { NodeId } from "./types.ts";
 
 /** Delay between the early elections of two voters that have given up on their leader, as a fraction of the minimum election timeout. */

@@ -11,8 +11,7 @@ import { adoptCommit } from "./heartbeat.ts";
 import { configurationAt, membersOf } from "./membership.ts";
 import type { ReadIndexResponse } from "./message.ts";
 import type { CallRefusal } from "./ready.ts";
-import { headerTo } from "./state.ts";
-import type { RaftState } from "./state.ts";
+import { headerTo, type RaftState } from "./state.ts";
 
 /** Queues a read until the end of the turn. A single message then asks the leader for the read index of all new reads. */
 export function forwardRead(state: RaftState, batch: number, lease: boolean): void {

@@ -11,8 +11,7 @@ import { isVoter } from "./membership.ts";
 import type { Progress } from "./progress.ts";
 import { hasQuorum, majority } from "./quorum.ts";
 import { becomeFollower } from "./role.ts";
-import { configurationOf } from "./state.ts";
-import type { Leadership, RaftState, Resignation } from "./state.ts";
+import { configurationOf, type Leadership, type RaftState, type Resignation } from "./state.ts";
 import { startTransfer, successorOf } from "./transfer.ts";
 import type { Member, NodeId } from "./types.ts";
 

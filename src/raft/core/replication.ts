@@ -10,8 +10,7 @@ import { advanceMatch, becomeProbe, becomeReplicate, becomeSnapshot, sent } from
 import type { Progress } from "./progress.ts";
 import type { Input, CallRefusal } from "./ready.ts";
 import { nextEntryId } from "./role.ts";
-import { headerTo } from "./state.ts";
-import type { Leadership, RaftState } from "./state.ts";
+import { headerTo, type Leadership, type RaftState } from "./state.ts";
 import type { Entry, LogIndex } from "./types.ts";
 
 /** Appends the commands of clients to the log of the leader. They are sent at the end of the turn (figure 2). */

@@ -9,13 +9,11 @@ import { sendAfterLog, switchToSnapshot } from "./durability.ts";
 import { compactTo, resetTo, termAt } from "./log.ts";
 import { configurationAt, configurationsSince } from "./membership.ts";
 import type { InstallSnapshot, InstallSnapshotResponse } from "./message.ts";
-import { becomeProbe } from "./progress.ts";
-import type { Progress } from "./progress.ts";
+import { becomeProbe, type Progress } from "./progress.ts";
 import type { Input } from "./ready.ts";
 import { agreeUpTo } from "./replication.ts";
 import { becomeFollower, followLeader } from "./role.ts";
-import { headerTo } from "./state.ts";
-import type { RaftState } from "./state.ts";
+import { headerTo, type RaftState } from "./state.ts";
 import type { LogIndex, SnapshotMeta } from "./types.ts";
 
 /**

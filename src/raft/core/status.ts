@@ -1,11 +1,9 @@
 /** The status of a core as plain data, for monitoring. */
 
-import { obstacleOf } from "./change.ts";
-import type { Obstacle } from "./change.ts";
+import { obstacleOf, type Obstacle } from "./change.ts";
 import { isStalled } from "./health.ts";
 import type { Progress } from "./progress.ts";
-import { configurationOf } from "./state.ts";
-import type { RaftState } from "./state.ts";
+import { configurationOf, type RaftState } from "./state.ts";
 import type { Configuration, LogIndex, NodeId, Role, Term } from "./types.ts";
 
 /** The state of replication from the leader to one other member. */

@@ -11,8 +11,7 @@ import type { TimeoutNow } from "./message.ts";
 import type { Progress } from "./progress.ts";
 import type { Input } from "./ready.ts";
 import { becomeFollower } from "./role.ts";
-import { configurationOf, headerTo } from "./state.ts";
-import type { Leadership, RaftState } from "./state.ts";
+import { configurationOf, headerTo, type Leadership, type RaftState } from "./state.ts";
 import type { NodeId } from "./types.ts";
 
 /** Starts a transfer. A repeated request changes nothing; a request with another target replaces the first one. */

@@ -13,8 +13,7 @@ import type {
   Supervised,
 } from "../interfaces/extension.ts";
 import { describeThrown, lineOf, MARK } from "./definition.ts";
-import { MAX_VALUE_BYTES } from "./machine.ts";
-import type { Decision, Exceptions, Machine } from "./machine.ts";
+import { MAX_VALUE_BYTES, type Decision, type Exceptions, type Machine } from "./machine.ts";
 import { toText } from "./values.ts";
 
 /** The leader's message to all members. */

@@ -17,10 +17,9 @@ import {
   isObject,
   must,
   throwIfInvalid,
+  type Rules,
 } from "../util/check-options.ts";
-import type { Rules } from "../util/check-options.ts";
-import type { DeepReadonly } from "./values.ts";
-import { fromText, toText } from "./values.ts";
+import { fromText, toText, type DeepReadonly } from "./values.ts";
 
 /** The third argument of a definition's `apply`. It is the same on every member. */
 export interface CommandInfo {

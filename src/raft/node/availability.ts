@@ -7,8 +7,7 @@
 import { majority } from "../core/quorum.ts";
 import { configurationOf } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";
-import { rejection } from "../errors.ts";
-import type { LeaderHint, RaftError } from "../errors.ts";
+import { rejection, type LeaderHint, type RaftError } from "../errors.ts";
 import { refusalError } from "./proposals.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Damage, Repairs } from "./repair.ts";

@@ -11,8 +11,7 @@ import { decodeEntries, encodeEntries, EntryHeads } from "../codec/log-entries.t
 import type { Entry, LogIndex } from "../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
-import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
-import type { Storage } from "../interfaces/storage.ts";
+import { MAX_CHUNK_BYTES, type Storage } from "../interfaces/storage.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 
 type Batches = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;

@@ -4,8 +4,7 @@ import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { onAbort } from "../util/scope.ts";
-import { abortSignal, oneOf, trueOrFalse } from "../util/check-options.ts";
-import type { Rules } from "../util/check-options.ts";
+import { abortSignal, oneOf, trueOrFalse, type Rules } from "../util/check-options.ts";
 import type { Consistency } from "./reads.ts";
 
 /** Options for a single call of a `RaftNode`. For a time limit, pass `AbortSignal.timeout(ms)`. */

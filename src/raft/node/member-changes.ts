@@ -15,8 +15,7 @@ import {
 } from "../core/membership.ts";
 import { majority } from "../core/quorum.ts";
 import type { ChangeAnswer, Input } from "../core/ready.ts";
-import { clusterUidOf, configurationOf } from "../core/state.ts";
-import type { RaftState } from "../core/state.ts";
+import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
 import type {
   Configuration,
   LoggedConfiguration,

@@ -1,7 +1,6 @@
 /** Options of a node: their types, defaults and checks. */
 
-import { defaultRaftOptions, validateRaftOptions } from "../core/options.ts";
-import type { RaftOptions } from "../core/options.ts";
+import { defaultRaftOptions, validateRaftOptions, type RaftOptions } from "../core/options.ts";
 import { randomId, systemRandom } from "../util/random.ts";
 import {
   anyFunction,
@@ -28,15 +27,12 @@ import {
 import type { Defaulted, Rules } from "../util/check-options.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import type { Discover, Transport } from "../interfaces/transport.ts";
-import { clockMethods, systemClock } from "../interfaces/clock.ts";
-import type { Clock } from "../interfaces/clock.ts";
+import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import { silentLogger, throttled, warnOfJsonBug } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
-import type { LeaderTask, StateMachine } from "../interfaces/state-machine.ts";
+import { UNNAMED, type LeaderTask, type StateMachine } from "../interfaces/state-machine.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
-import { UNNAMED } from "../interfaces/state-machine.ts";
-import { BOUNDS } from "../util/bounds.ts";
-import type { Bounds } from "../util/bounds.ts";
+import { BOUNDS, type Bounds } from "../util/bounds.ts";
 import type { PartSettings } from "../parts/part.ts";
 
 /**

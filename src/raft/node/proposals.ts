@@ -8,8 +8,7 @@
 
 import type { Proposed, CallRefusal } from "../core/ready.ts";
 import type { Entry, LogIndex, Term } from "../core/types.ts";
-import { RaftError, rejection } from "../errors.ts";
-import type { LeaderHint } from "../errors.ts";
+import { RaftError, rejection, type LeaderHint } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { NodeLimits } from "./options.ts";
 import { atLimit } from "../util/bounds.ts";

@@ -9,8 +9,7 @@
 import type { Input, ReadOutcome } from "../core/ready.ts";
 import type { RaftState } from "../core/state.ts";
 import type { LogIndex, Write } from "../core/types.ts";
-import { isRaftError, messageOf, rejection } from "../errors.ts";
-import type { LeaderHint, RaftError } from "../errors.ts";
+import { isRaftError, messageOf, rejection, type LeaderHint, type RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { AgreedTime, ExtendedMachine } from "../interfaces/extension.ts";
@@ -19,8 +18,7 @@ import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
 import { atLimit } from "../util/bounds.ts";
-import { Line, Shares, SHED, Shedder } from "../util/load-shedding.ts";
-import type { Patience } from "../util/load-shedding.ts";
+import { Line, Shares, SHED, Shedder, type Patience } from "../util/load-shedding.ts";
 
 /** The kinds of reads, which `NodeReadOptions` describes. */
 export type Consistency = "linearizable" | "lease" | "local";

@@ -5,8 +5,7 @@
 
 import { nameOf } from "../core/founding.ts";
 import { membersOf } from "../core/membership.ts";
-import { clusterUidOf, configurationOf } from "../core/state.ts";
-import type { RaftState } from "../core/state.ts";
+import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { format } from "../util/check-options.ts";

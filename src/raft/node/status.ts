@@ -5,8 +5,7 @@
 
 import { nameOf } from "../core/founding.ts";
 import { has, isVoter } from "../core/membership.ts";
-import { configurationOf } from "../core/state.ts";
-import type { RaftState, Resignation } from "../core/state.ts";
+import { configurationOf, type RaftState, type Resignation } from "../core/state.ts";
 import type { RaftStatus } from "../core/status.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";

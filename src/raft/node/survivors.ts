@@ -13,12 +13,11 @@ import { storedCommit } from "../core/state.ts";
 import type { EntryId, LogIndex, StoredState, TermRun } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
-import type { Storage } from "../interfaces/storage.ts";
+import { inChunks, type Storage } from "../interfaces/storage.ts";
 import { storedChunks } from "./applier.ts";
 import { entriesAfter, withEntries } from "./backup-log.ts";
 import { logBytesOf } from "../parts/first-snapshot.ts";
 import { bytesOf } from "./snapshots/taker.ts";
-import { inChunks } from "../interfaces/storage.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 
 /** The end of a log, by which survivors are compared. */

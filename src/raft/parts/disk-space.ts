@@ -7,11 +7,9 @@
 
 import { nameOf } from "../core/founding.ts";
 import { isVoter } from "../core/membership.ts";
-import { configurationOf } from "../core/state.ts";
-import type { RaftState } from "../core/state.ts";
+import { configurationOf, type RaftState } from "../core/state.ts";
 import type { LogIndex, NodeId } from "../core/types.ts";
-import { messageOf, rejection } from "../errors.ts";
-import type { RaftError } from "../errors.ts";
+import { messageOf, rejection, type RaftError } from "../errors.ts";
 import { whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { SpaceReport } from "../interfaces/transport.ts";

@@ -9,9 +9,8 @@
 import type { Member, SnapshotMeta } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CapturedState, FirstState } from "../interfaces/state-machine.ts";
-import type { Storage } from "../interfaces/storage.ts";
+import { inChunks, type Storage } from "../interfaces/storage.ts";
 import { randomHex, randomId } from "../util/random.ts";
-import { inChunks } from "../interfaces/storage.ts";
 import { idOf } from "./peer-addresses.ts";
 
 /** Upper bound on the number of entries that any cluster can commit per millisecond. */

@@ -7,8 +7,7 @@
 import { forget, hear, nameOf, nextStep, recorded, startFounding } from "../core/founding.ts";
 import type { Founding, FoundingRecord, FoundingState, FoundingStep } from "../core/founding.ts";
 import { has, membersOf } from "../core/membership.ts";
-import { clusterUidOf, configurationOf } from "../core/state.ts";
-import type { RaftState } from "../core/state.ts";
+import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
 import type { Member, SnapshotMeta } from "../core/types.ts";
 import { messageOf, RaftError, rejection } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";

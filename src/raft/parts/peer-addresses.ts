@@ -11,11 +11,10 @@ import {
   isRemoved,
   isVoter,
   membersOf,
+  type Configurations,
 } from "../core/membership.ts";
 import type { Obstacle } from "../core/change.ts";
-import type { Configurations } from "../core/membership.ts";
-import { clusterUidOf } from "../core/state.ts";
-import type { Leadership, RaftState } from "../core/state.ts";
+import { clusterUidOf, type Leadership, type RaftState } from "../core/state.ts";
 import type { PeerStatus } from "../core/status.ts";
 import type { Configuration, Member, MembershipChange, NodeId } from "../core/types.ts";
 import type { LeaderHint } from "../errors.ts";

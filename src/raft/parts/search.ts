@@ -7,8 +7,7 @@
  */
 
 import { has, membersOf } from "../core/membership.ts";
-import { clusterUidOf, configurationOf } from "../core/state.ts";
-import type { RaftState } from "../core/state.ts";
+import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
 import type { Member, NodeId } from "../core/types.ts";
 import { Scope } from "../util/scope.ts";
 import { introductionOf, refusalOf } from "./peer-addresses.ts";

@@ -8,8 +8,7 @@
 import { nameOf } from "../core/founding.ts";
 import { membersOf } from "../core/membership.ts";
 import { hasQuorum, quorumValue } from "../core/quorum.ts";
-import { configurationOf } from "../core/state.ts";
-import type { Leadership, RaftState } from "../core/state.ts";
+import { configurationOf, type Leadership, type RaftState } from "../core/state.ts";
 import type { NodeId } from "../core/types.ts";
 import type { ClockQuestion, ClockReport } from "../interfaces/transport.ts";
 import { clockChannel } from "../util/diagnostics-channels.ts";

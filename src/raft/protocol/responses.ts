@@ -27,8 +27,7 @@ import {
   variants,
 } from "../codec/rules.ts";
 import type { LogIndex, Term } from "../core/types.ts";
-import { ERROR_CODES, RaftError } from "../errors.ts";
-import type { LeaderHint } from "../errors.ts";
+import { ERROR_CODES, RaftError, type LeaderHint } from "../errors.ts";
 import { oneOf, optional } from "../util/check-options.ts";
 import { SHED } from "../util/load-shedding.ts";
 

@@ -2,8 +2,7 @@
 
 import type { LogIndex, Role, Term, TermRun } from "../core/types.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
-import { SPACE_LEVELS } from "../interfaces/storage.ts";
-import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
+import { SPACE_LEVELS, type DiskUsage, type SpaceLevel } from "../interfaces/storage.ts";
 import { anyText, arrayOf, namedFields, natural, pack, unpackChecked } from "../codec/rules.ts";
 import { verificationRule } from "../codec/verification.ts";
 import type { Verification } from "../interfaces/verification.ts";

@@ -4,13 +4,11 @@
  */
 
 import { inspect } from "node:util";
-import { rejection } from "../errors.ts";
-import type { RaftError } from "../errors.ts";
+import { rejection, type RaftError } from "../errors.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { Caller, Connection } from "../interfaces/transport.ts";
-import { memberRequestFrom } from "../protocol/requests.ts";
-import type { ClientRequest, MemberRequest } from "../protocol/requests.ts";
+import { memberRequestFrom, type ClientRequest, type MemberRequest } from "../protocol/requests.ts";
 import { decodeSessionCommand, payloadIn, withPayload } from "../codec/sessions.ts";
 import type { SessionResult } from "../codec/sessions.ts";
 import type { RemoteStatus } from "../protocol/status.ts";

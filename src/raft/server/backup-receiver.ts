@@ -1,7 +1,6 @@
 /** Receives the state of a backup from one client. The client sends the next part when the node has taken the last one. */
 
-import { rejection } from "../errors.ts";
-import type { RaftError } from "../errors.ts";
+import { rejection, type RaftError } from "../errors.ts";
 
 export class BackupReceiver implements AsyncIterable<Uint8Array> {
   #part: { readonly bytes: Uint8Array; readonly answer: (error?: RaftError) => void } | undefined;

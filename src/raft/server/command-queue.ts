@@ -9,10 +9,8 @@
 import type { RaftError } from "../errors.ts";
 import { URGENT } from "../protocol/requests.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import type { Bounds } from "../util/bounds.ts";
-import { atLimit } from "../util/bounds.ts";
-import { Shares, SHED, Shedder } from "../util/load-shedding.ts";
-import type { Patience } from "../util/load-shedding.ts";
+import { atLimit, type Bounds } from "../util/bounds.ts";
+import { Shares, SHED, Shedder, type Patience } from "../util/load-shedding.ts";
 
 /** A command counts as large from this part of `Bounds.runningBytes` on: 1 KiB by default. */
 const LARGE_PART = 1 / 4096;

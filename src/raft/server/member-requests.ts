@@ -9,8 +9,7 @@ import type { FirstState } from "../interfaces/state-machine.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import type { MemberRequest } from "../protocol/requests.ts";
 import { successorRule } from "../protocol/responses.ts";
-import { packMembers } from "../protocol/status.ts";
-import type { RemoteStatus } from "../protocol/status.ts";
+import { packMembers, type RemoteStatus } from "../protocol/status.ts";
 import type { Guard } from "./authorization.ts";
 
 /** The methods of a node that change members. */

@@ -12,8 +12,7 @@ import type { Connection } from "../interfaces/transport.ts";
 import { encodeResponses, MAX_ITEMS_PER_FRAME, TARGET_FRAME_BYTES } from "../protocol/responses.ts";
 import type { NodeItem } from "../protocol/responses.ts";
 import type { Timeline } from "./timeline.ts";
-import { atLimit } from "../util/bounds.ts";
-import type { Bounds } from "../util/bounds.ts";
+import { atLimit, type Bounds } from "../util/bounds.ts";
 
 /** Number of bytes in the connection above which further frames are held back. */
 const MAX_BUFFERED_BYTES = 4 * 2 ** 20;

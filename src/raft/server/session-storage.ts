@@ -22,12 +22,10 @@ import { RaftError } from "../errors.ts";
 import type { StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { limitsFrom, numbersOf } from "../codec/sessions.ts";
 import type { AppliedResult, Refused, SessionLimits } from "../codec/sessions.ts";
-import type { Bounds } from "../util/bounds.ts";
-import { LinkedQueue } from "../util/linked-queue.ts";
-import type { Queued } from "../util/linked-queue.ts";
+import { atLimit, type Bounds } from "../util/bounds.ts";
+import { LinkedQueue, type Queued } from "../util/linked-queue.ts";
 import { Ring } from "../util/ring.ts";
 import { LargeResults, MAX_SMALL_BYTES } from "./large-results.ts";
-import { atLimit } from "../util/bounds.ts";
 
 /** Maximum span of the sequence numbers whose results are kept for a session. */
 export const MAX_WINDOW: number = 2 ** 20;

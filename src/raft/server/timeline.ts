@@ -12,8 +12,7 @@ import type { LogIndex, Term } from "../core/types.ts";
 import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateTable, Tables } from "../interfaces/tables.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
-import { MAX_MARKS } from "../protocol/responses.ts";
-import type { Mark } from "../protocol/responses.ts";
+import { MAX_MARKS, type Mark } from "../protocol/responses.ts";
 
 /** Number of marks per term. One is not enough: both timelines can begin with the same command, for example the expiry of a lease. */
 const MARKS_PER_TERM = 4;

@@ -1,14 +1,12 @@
 /** Lets a state machine serve clients: adds client sessions to it, and answers client connections. */
 
-import { clockMethods, systemClock } from "../interfaces/clock.ts";
-import type { Clock } from "../interfaces/clock.ts";
+import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
 import { packSessionResult, payloadIn, withLimits } from "../codec/sessions.ts";
 import type { SessionLimits, SessionResult } from "../codec/sessions.ts";
-import type { Bounds } from "../util/bounds.ts";
-import { BOUNDS } from "../util/bounds.ts";
+import { BOUNDS, type Bounds } from "../util/bounds.ts";
 import {
   anyFunction,
   checkOptions,
@@ -17,13 +15,11 @@ import {
   spreadGroup,
   stateMachineRule,
   throwIfInvalid,
+  type Rules,
 } from "../util/check-options.ts";
-import type { Rules } from "../util/check-options.ts";
 import { ServedConnection } from "./served-connection.ts";
-import { ClientServer } from "./server.ts";
-import type { ClientHost, ClientServerOptions } from "./server.ts";
-import { sessionLimitsOf, sessionRules, withSessions } from "./sessions.ts";
-import type { SessionOptions } from "./sessions.ts";
+import { ClientServer, type ClientHost, type ClientServerOptions } from "./server.ts";
+import { sessionLimitsOf, sessionRules, withSessions, type SessionOptions } from "./sessions.ts";
 import { Timeline } from "./timeline.ts";
 import type { Extension } from "../interfaces/extension.ts";
 

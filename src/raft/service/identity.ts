@@ -2,8 +2,7 @@
 
 import { once } from "node:events";
 import { readFile, writeFile } from "node:fs/promises";
-import { createServer } from "node:net";
-import type { AddressInfo } from "node:net";
+import { createServer, type AddressInfo } from "node:net";
 import { join } from "node:path";
 import { hostname, networkInterfaces } from "node:os";
 import { rejection } from "../errors.ts";

@@ -23,13 +23,13 @@ import {
   optional,
   throwIfInvalid,
   trueOrFalse,
+  type Rules,
 } from "../util/check-options.ts";
 import type { MemberOptions } from "../node/options.ts";
 import type { FileStorageOptions } from "../storage/file-storage.ts";
 import type { TcpTransportOptions } from "../transport/tcp.ts";
 import { memberCredentialRules } from "../transport/authentication.ts";
 import { addressFrom, isLoopback, parseAddress } from "../util/address.ts";
-import type { Rules } from "../util/check-options.ts";
 
 /** Options of the member in a service. All of them are optional. An option takes precedence over its environment variable. */
 export interface ServiceOptions

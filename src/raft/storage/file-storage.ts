@@ -10,8 +10,8 @@ import {
   integer,
   throwIfInvalid,
   trueOrFalse,
+  type Rules,
 } from "../util/check-options.ts";
-import type { Rules } from "../util/check-options.ts";
 import { FileFolder } from "./log/file-folder.ts";
 import { LogStorage } from "./log/storage.ts";
 import { rm } from "../util/folders.ts";

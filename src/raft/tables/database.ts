@@ -21,8 +21,7 @@ import { isRaftError, RaftError } from "../errors.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
 import { atLimit } from "../util/bounds.ts";
-import { CHANGE_BYTES, DELETED } from "./durable-table.ts";
-import type { Change } from "./durable-table.ts";
+import { CHANGE_BYTES, DELETED, type Change } from "./durable-table.ts";
 import { contentOf, seal, unseal } from "./records.ts";
 import type { TableChange, TableRecord, TableStore } from "./records.ts";
 

@@ -1,8 +1,7 @@
 /** Saves what a state machine has in memory when its tables are closed, and returns it after the next start. See `TableMemory.keep`. */
 
 import { atLimit } from "../util/bounds.ts";
-import { inParts, KEPT, sealed, sortable } from "./database.ts";
-import type { Database } from "./database.ts";
+import { inParts, KEPT, sealed, sortable, type Database } from "./database.ts";
 import { contentOf } from "./records.ts";
 
 export class KeptMemory {

@@ -8,8 +8,7 @@
 
 import { createHash } from "node:crypto";
 import { createReadStream, statSync } from "node:fs";
-import { mkdir, open, readdir, readFile, truncate } from "node:fs/promises";
-import type { FileHandle } from "node:fs/promises";
+import { mkdir, open, readdir, readFile, truncate, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
 import { BlockReader, encodeBlock } from "../codec/blocks.ts";
@@ -29,8 +28,7 @@ import {
   syncFolder,
 } from "../util/folders.ts";
 import { Database, isIntact, NOTES } from "./database.ts";
-import { checkManifest, checkTableFile, DamagedFile } from "./level-check.ts";
-import type { RecordCheck } from "./level-check.ts";
+import { checkManifest, checkTableFile, DamagedFile, type RecordCheck } from "./level-check.ts";
 import { isLog } from "./level-database.ts";
 import { unseal } from "./records.ts";
 import type { FileOwner, ReceivedFiles, TableChange, TableStore } from "./records.ts";

@@ -10,8 +10,7 @@
 import { readdir } from "node:fs/promises";
 import { systemClock } from "../interfaces/clock.ts";
 import type { ReclaimEffort } from "../interfaces/state-machine.ts";
-import { iteratorOf } from "./level-database.ts";
-import type { Opened } from "./level-database.ts";
+import { iteratorOf, type Opened } from "./level-database.ts";
 
 const BINARY = { keyEncoding: "buffer" } as const;
 /** A key that sorts after all real keys. Keys are UTF-8, so they never contain this byte. */

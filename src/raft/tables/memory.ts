@@ -12,8 +12,8 @@ import {
   encodeSnapshot,
   splitPath,
   unknownTable,
+  type TableRecord,
 } from "./records.ts";
-import type { TableRecord } from "./records.ts";
 import { SortedMap } from "../util/sorted-map.ts";
 import { compareText } from "../codec/text.ts";
 

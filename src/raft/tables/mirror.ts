@@ -16,11 +16,10 @@ import {
   DELETED,
   orderOf,
   Usage,
+  type Entry,
 } from "./durable-table.ts";
-import type { Entry } from "./durable-table.ts";
 import { HashedRanges } from "./hashed-ranges.ts";
-import { decodeKey, encodeKey, unseal } from "./records.ts";
-import type { StoreReader } from "./records.ts";
+import { decodeKey, encodeKey, unseal, type StoreReader } from "./records.ts";
 
 interface MirrorParts {
   readonly store: StoreReader;

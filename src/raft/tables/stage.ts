@@ -5,10 +5,8 @@
  */
 
 import type { Scope } from "../util/scope.ts";
-import { inParts, sealed, STAGED } from "./database.ts";
-import type { Database } from "./database.ts";
-import { DELETED, mergePages } from "./durable-table.ts";
-import type { Change, Usage } from "./durable-table.ts";
+import { inParts, sealed, STAGED, type Database } from "./database.ts";
+import { DELETED, mergePages, type Change, type Usage } from "./durable-table.ts";
 import type { StoreKeys, TableChange, TableRecord } from "./records.ts";
 
 const DELETION = new Uint8Array(0);

@@ -5,14 +5,12 @@ import type { Socket } from "node:net";
 import { hostname } from "node:os";
 import { createSecureContext, TLSSocket } from "node:tls";
 import type { ConnectionOptions, SecureContext, TlsOptions as ServerOptions } from "node:tls";
-import { throwIfInvalid, anything, checkOptions } from "../util/check-options.ts";
-import type { Rules } from "../util/check-options.ts";
+import { throwIfInvalid, anything, checkOptions, type Rules } from "../util/check-options.ts";
 import { formatAddress } from "../util/address.ts";
 import { secretInEnvironment } from "../util/environment.ts";
 import { messageOf, RaftError, rejection } from "../errors.ts";
 import type { Caller, PeerRefusal } from "../interfaces/transport.ts";
-import { parseIdentity, secretsIn, TOKEN_PREFIX } from "./tokens.ts";
-import type { Secret } from "./tokens.ts";
+import { parseIdentity, secretsIn, TOKEN_PREFIX, type Secret } from "./tokens.ts";
 import {
   callerIn,
   certificatesIn,
@@ -20,8 +18,8 @@ import {
   secureContextFrom,
   secureContextOptions,
   tlsRule,
+  type TlsOptions,
 } from "./tls.ts";
-import type { TlsOptions } from "./tls.ts";
 
 /** A secret or certificates. Either gives encryption and mutual authentication, and all members and clients must use the same kind. */
 export interface Credentials {

@@ -26,12 +26,11 @@ import type { Caller, PeerIdentity, PeerRefusal } from "../interfaces/transport.
 import { integer, optional } from "../util/check-options.ts";
 import { version as packageVersion } from "../util/environment.ts";
 import { frameOf, type Frame } from "./frame.ts";
-import type { FrameSocket } from "./frame-socket.ts";
+import { KEEP_ALIVE_MS, type FrameSocket } from "./frame-socket.ts";
 import { WIRE_VERSION } from "./messages.ts";
 import type { Introduced, TcpContext } from "./peer-link.ts";
 import { nameIn, wrongCluster } from "../util/address.ts";
 import { wrongNode } from "./authentication.ts";
-import { KEEP_ALIVE_MS } from "./frame-socket.ts";
 import type { Origin } from "./tcp-server.ts";
 
 const MAGIC = "quorate";

@@ -12,8 +12,7 @@
  */
 
 import { RaftError } from "../errors.ts";
-import { clockMethods, systemClock } from "../interfaces/clock.ts";
-import type { Clock } from "../interfaces/clock.ts";
+import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import { anyFunction, checkOptions, hasMethods, type Rules } from "../util/check-options.ts";
 import { connectAborted, nameIn, wrongCluster } from "../util/address.ts";
 import { LogOnce } from "../util/logging.ts";

@@ -8,11 +8,10 @@ import { RaftError } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import { FRAME_HEADER_BYTES, frameOf } from "./frame.ts";
 import type { Dial } from "./dial.ts";
-import type { FrameSocket } from "./frame-socket.ts";
+import { KEEP_ALIVE_MS, PEER_LIMITS, type FrameSocket } from "./frame-socket.ts";
 import type { LogOnce } from "../util/logging.ts";
 import { decodeMessage, encodeMessage, isBulk } from "./messages.ts";
 import type { Security } from "./authentication.ts";
-import { KEEP_ALIVE_MS, PEER_LIMITS } from "./frame-socket.ts";
 import type {
   PeerIdentity,
   PeerMessage,

@@ -3,8 +3,7 @@
 import type { LookupAddress } from "node:dns";
 import { isIP } from "node:net";
 import { messageOf, RaftError } from "../errors.ts";
-import { clockMethods, systemClock } from "../interfaces/clock.ts";
-import type { Clock } from "../interfaces/clock.ts";
+import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import { addressFrom } from "../util/address.ts";
 import {
   anyFunction,
@@ -20,8 +19,7 @@ import { addressesOf, chooseAddress, learn } from "./host-names.ts";
 import { credentialRules, Security, type Credentials } from "./authentication.ts";
 import type { Caller, ClientLink, Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { frameOf, type Frame } from "./frame.ts";
-import type { FrameSocket } from "./frame-socket.ts";
-import { CLIENT_LIMITS, HANDSHAKE_TIMEOUT_MS } from "./frame-socket.ts";
+import { CLIENT_LIMITS, HANDSHAKE_TIMEOUT_MS, type FrameSocket } from "./frame-socket.ts";
 
 /** Options of a `TcpClientLink`. All of them are optional. */
 export interface TcpClientLinkOptions extends Credentials {

@@ -1,9 +1,8 @@
 /** The addresses and names of members, and the errors of all transports when an address does not lead to the wanted member. */
 
 import { isIPv6 } from "node:net";
-import { rejection } from "../errors.ts";
+import { rejection, RaftError } from "../errors.ts";
 import type { NodeId } from "../core/types.ts";
-import { RaftError } from "../errors.ts";
 import type { PeerRefusal, TransportContext } from "../interfaces/transport.ts";
 
 export interface Address {

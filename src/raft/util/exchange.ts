@@ -4,8 +4,7 @@ import type { IncomingHttpHeaders, IncomingMessage, ServerResponse } from "node:
 import type { Socket } from "node:net";
 import { Readable } from "node:stream";
 import { rejection } from "../errors.ts";
-import { onAbort } from "./scope.ts";
-import type { Scope } from "./scope.ts";
+import { onAbort, type Scope } from "./scope.ts";
 
 /** A request, and the means to answer it. */
 export interface Exchange {

@@ -13,8 +13,7 @@
  * Senders take turns (`Line`), and the brief limit is only for those whose calls were refused lately. So an overload hits those who send most.
  */
 
-import { rejection } from "../errors.ts";
-import type { RaftError } from "../errors.ts";
+import { rejection, type RaftError } from "../errors.ts";
 
 /** Says how long a call may wait for its turn. */
 export interface Patience {

@@ -1,7 +1,6 @@
 /** Cancellation: work that ends with a signal, after a time, or on request. */
 
-import { isRaftError, RaftError } from "../errors.ts";
-import type { Outcome } from "../errors.ts";
+import { isRaftError, RaftError, type Outcome } from "../errors.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 
 /** The part of a `Clock` that a scope needs. `AbortSignal.timeout` would always use the clock of the machine. */

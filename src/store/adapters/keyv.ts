@@ -3,8 +3,7 @@
 import type { CallOptions } from "../../raft/client/options.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { checkOptions } from "../../raft/util/check-options.ts";
-import { partsOf } from "../client/client.ts";
-import type { Client } from "../client/client.ts";
+import { partsOf, type Client } from "../client/client.ts";
 import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
 import { Order } from "./order.ts";
 

@@ -8,10 +8,8 @@ import {
   milliseconds,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
-import { partsOf } from "../client/client.ts";
-import type { Client } from "../client/client.ts";
-import { numberIn } from "../client/keys.ts";
-import type { Transaction } from "../client/keys.ts";
+import { partsOf, type Client } from "../client/client.ts";
+import { numberIn, type Transaction } from "../client/keys.ts";
 import type { KeyOperationResult } from "../protocol/results.ts";
 import type { PlainValue } from "../protocol/values.ts";
 import { keyFor, nameRule, ttlOf } from "./keys.ts";

@@ -16,8 +16,7 @@ import { warningEvery } from "../../raft/util/logging.ts";
 import { pause } from "../../raft/util/scope.ts";
 import type { Channel } from "../client/channels.ts";
 import type { Tracing } from "../client/calls.ts";
-import { partsOf } from "../client/client.ts";
-import type { ClientParts, Client } from "../client/client.ts";
+import { partsOf, type ClientParts, type Client } from "../client/client.ts";
 import { keyFor, nameRule } from "./keys.ts";
 
 /** Maximum size of one part of a packet. Even in Base64, a part stays below the size limit of a message. */

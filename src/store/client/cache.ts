@@ -14,12 +14,10 @@ import type { CallOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
-import { prefixRule } from "../protocol/changes.ts";
-import type { KeyChange } from "../protocol/changes.ts";
+import { prefixRule, type KeyChange } from "../protocol/changes.ts";
 import type { PlainValue } from "../protocol/values.ts";
 import { callScope } from "./calls.ts";
-import { ChangeReader } from "./watch.ts";
-import type { Position, Step } from "./watch.ts";
+import { ChangeReader, type Position, type Step } from "./watch.ts";
 import { onAbort, pause } from "../../raft/util/scope.ts";
 import type { ReadRow } from "../protocol/rows.ts";
 

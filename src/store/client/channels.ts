@@ -14,13 +14,11 @@ import {
 import { randomHex } from "../../raft/util/random.ts";
 import { channelName } from "../protocol/broadcasts.ts";
 import { textOf, plainFrom } from "../protocol/plain-data.ts";
-import { orInvalid } from "../protocol/values.ts";
-import type { PlainValue } from "../protocol/values.ts";
+import { orInvalid, type PlainValue } from "../protocol/values.ts";
 import type { Broadcaster } from "./broadcasts.ts";
 import type { StoreCalls, Tracing } from "./calls.ts";
 import { Events } from "./events.ts";
-import { ChangeReader } from "./watch.ts";
-import type { Position } from "./watch.ts";
+import { ChangeReader, type Position } from "./watch.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 import type { StoreBounds } from "../protocol/bounds.ts";
 

@@ -18,10 +18,9 @@ import { STORE_NAME } from "../protocol/commands.ts";
 import type { ClientIndexes } from "../protocol/index-types.ts";
 import type { IndexInfo } from "../protocol/indexes.ts";
 import type { SubscriptionInfo } from "../protocol/jobs.ts";
-import type { LeaseInfo } from "../protocol/leases.ts";
+import { leaseTtlRule, type LeaseInfo } from "../protocol/leases.ts";
 import type { Expectation, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
-import { leaseTtlRule } from "../protocol/leases.ts";
 import { fromStored } from "../protocol/values.ts";
 import type { MigrationInfo, ReleaseInfo } from "../protocol/releases.ts";
 import type { PlainValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
@@ -34,22 +33,16 @@ import type {
 } from "../protocol/define-machine.ts";
 import type { StandardSchema } from "../protocol/schemas.ts";
 import { streamBackup } from "./backup.ts";
-import { loadCache } from "./cache.ts";
-import type { CacheOptions, Cache } from "./cache.ts";
-import { plainPuts, storeCalls } from "./calls.ts";
-import type { Convert, GetResult, StoreCalls } from "./calls.ts";
+import { loadCache, type CacheOptions, type Cache } from "./cache.ts";
+import { plainPuts, storeCalls, type Convert, type GetResult, type StoreCalls } from "./calls.ts";
 import { Broadcaster } from "./broadcasts.ts";
-import { Channels } from "./channels.ts";
-import type { ChannelOptions, Channel } from "./channels.ts";
-import { Election } from "./election.ts";
-import type { ElectionOptions } from "./election.ts";
-import { CronJobs } from "./jobs/cron.ts";
-import type { CronHandler, CronOptions, CronTimes } from "./jobs/cron.ts";
+import { Channels, type ChannelOptions, type Channel } from "./channels.ts";
+import { Election, type ElectionOptions } from "./election.ts";
+import { CronJobs, type CronHandler, type CronOptions, type CronTimes } from "./jobs/cron.ts";
 import { JobIds } from "../protocol/job-arguments.ts";
 import type { AnySignals, Named, QueueDefinition } from "../protocol/define-queue.ts";
 import { Queue, Topic } from "./jobs/queue.ts";
-import { deleteSchedule, setSchedule } from "./jobs/schedules.ts";
-import type { ScheduleOptions } from "./jobs/schedules.ts";
+import { deleteSchedule, setSchedule, type ScheduleOptions } from "./jobs/schedules.ts";
 import {
   changeFrom,
   numberIn,
@@ -61,36 +54,28 @@ import {
   transactionFrom,
   writeFrom,
   writeRules,
+  type IncrementOptions,
+  type ExpireResult,
+  type IncrementResult,
+  type TransactionResult,
+  type WriteResult,
+  type PutOptions,
+  type Transaction,
+  type WriteOptions,
 } from "./keys.ts";
-import type {
-  IncrementOptions,
-  ExpireResult,
-  IncrementResult,
-  TransactionResult,
-  WriteResult,
-  PutOptions,
-  Transaction,
-  WriteOptions,
-} from "./keys.ts";
-import { ClientLeases, DEFAULT_TTL_MS } from "./leases.ts";
-import type { GrantLeaseOptions, Lease } from "./leases.ts";
+import { ClientLeases, DEFAULT_TTL_MS, type GrantLeaseOptions, type Lease } from "./leases.ts";
 import { listLeases, listLocks, listQueues, listSchedules, listSubscriptions } from "./lists.ts";
 import type { LockInfo, QueueInfo, ScheduleInfo, ListLocksOptions, ListOptions } from "./lists.ts";
 import { Lock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
-import { machineClient, waitForRelease } from "./machines.ts";
-import type { Shortcuts } from "./machines.ts";
-import { deletePrefix, readRange, scanRange } from "./ranges.ts";
-import type { RangeResult } from "./ranges.ts";
+import { machineClient, waitForRelease, type Shortcuts } from "./machines.ts";
+import { deletePrefix, readRange, scanRange, type RangeResult } from "./ranges.ts";
 import { Service, prefixOf, register } from "./service-registry.ts";
 import type { Registration, RegisterOptions } from "./service-registry.ts";
-import { Table, tableIn, tableNamed } from "./table.ts";
-import type { KeyCalls } from "./table.ts";
-import { TransactionCall } from "./transactions.ts";
-import type { TransactionClient } from "./transactions.ts";
+import { Table, tableIn, tableNamed, type KeyCalls } from "./table.ts";
+import { TransactionCall, type TransactionClient } from "./transactions.ts";
 import { Turns } from "./transaction-turns.ts";
-import { watch } from "./watch.ts";
-import type { WatchEvent, WatchOptions } from "./watch.ts";
+import { watch, type WatchEvent, type WatchOptions } from "./watch.ts";
 import type { KeyEntry } from "../protocol/results.ts";
 
 /** Options of a client of the store. */

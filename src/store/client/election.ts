@@ -12,8 +12,7 @@ import {
 import { nameAfter, toStored, valueToJson } from "../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../protocol/values.ts";
 import { Events } from "./events.ts";
-import { LeasedKey } from "./leases.ts";
-import type { ClientLeases } from "./leases.ts";
+import { LeasedKey, type ClientLeases } from "./leases.ts";
 import type { LockHandle, LockOfClient, LockRequests } from "./locks.ts";
 import type { WatchEvent, WatchOptions } from "./watch.ts";
 import { Scope } from "../../raft/util/scope.ts";

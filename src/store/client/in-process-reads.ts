@@ -27,25 +27,17 @@ import type {
   Port,
   RunQuery,
 } from "../protocol/shared-memory.ts";
-import { MAX_ARGUMENTS } from "../protocol/machine-calls.ts";
-import type { CallOutcome } from "../protocol/machine-calls.ts";
-import { mayAnswer, RELEASE_KEY } from "../protocol/releases.ts";
-import type { ReleaseRecord } from "../protocol/releases.ts";
-import { keyIn, tablesIn } from "../protocol/define-machine.ts";
-import type { Machine, QueryTable } from "../protocol/define-machine.ts";
-import { fromStored, isKey, lengthOf, toStored } from "../protocol/values.ts";
-import type { StoredValue } from "../protocol/values.ts";
-import type { Convert, GetResult, StoreCalls } from "./calls.ts";
-import { partsOf } from "./client.ts";
-import type { Client } from "./client.ts";
+import { MAX_ARGUMENTS, type CallOutcome } from "../protocol/machine-calls.ts";
+import { mayAnswer, RELEASE_KEY, type ReleaseRecord } from "../protocol/releases.ts";
+import { keyIn, tablesIn, type Machine, type QueryTable } from "../protocol/define-machine.ts";
+import { fromStored, isKey, lengthOf, toStored, type StoredValue } from "../protocol/values.ts";
+import { withLifetime, type Convert, type GetResult, type StoreCalls } from "./calls.ts";
+import { partsOf, type Client } from "./client.ts";
 import { loopOf } from "./event-loop.ts";
 import type { MachineCall, Shortcuts } from "./machines.ts";
-import { OwnMember } from "./own-member.ts";
-import type { Found } from "./own-member.ts";
-import { withLifetime } from "./calls.ts";
+import { OwnMember, type Found } from "./own-member.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
-import { readRow } from "../protocol/rows.ts";
-import type { RowType } from "../protocol/rows.ts";
+import { readRow, type RowType } from "../protocol/rows.ts";
 
 /** A query with longer arguments runs on a member, because it could exceed the members' limits. */
 const MAX_ARGUMENTS_LENGTH = 4096;

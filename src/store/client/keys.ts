@@ -7,12 +7,12 @@ import {
   must,
   trueOrFalse,
   validateOptions,
+  type Rules,
 } from "../../raft/util/check-options.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import type { Applied } from "../../raft/interfaces/results.ts";
-import type { Rules } from "../../raft/util/check-options.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
 import { expiryIn, keyOperations } from "../protocol/keys.ts";
 import type { Change, Condition, Expectation, Expiry, KeyOperation } from "../protocol/keys.ts";
@@ -26,8 +26,7 @@ import type {
 import type { TransactionCommand } from "../protocol/transactions.ts";
 import { copyOf, fromStored, isTextOrBytes, orInvalid, toStored } from "../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../protocol/values.ts";
-import { isRefusal, refusalError, withLifetime } from "./calls.ts";
-import type { Refusal } from "./calls.ts";
+import { isRefusal, refusalError, withLifetime, type Refusal } from "./calls.ts";
 import { jobOperation, jobRules, messageRules } from "../protocol/job-arguments.ts";
 import type { JobIds, JobWrite } from "../protocol/job-arguments.ts";
 import type { ReadRow } from "../protocol/rows.ts";

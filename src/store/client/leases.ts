@@ -1,20 +1,17 @@
 /** The leases of a client, and the keys that belong to them. */
 
 import { hostname } from "node:os";
-import { callRules, checkOptions } from "../../raft/util/check-options.ts";
+import { callRules, checkOptions, type Rules } from "../../raft/util/check-options.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
+import { isRaftError, RaftError, rejection, type RaftErrorCode } from "../../raft/errors.ts";
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Applied } from "../../raft/interfaces/results.ts";
-import type { Rules } from "../../raft/util/check-options.ts";
 import type { StoreCommand, ResultOf } from "../protocol/commands.ts";
 import { leaseTtlRule } from "../protocol/leases.ts";
 import type { StoredValue } from "../protocol/values.ts";
-import type { RaftErrorCode } from "../../raft/errors.ts";
-import { callScope } from "./calls.ts";
-import type { StoreCalls } from "./calls.ts";
+import { callScope, type StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import { leasesOfHandles, writeFrom } from "./keys.ts";
 import { pause, Scope } from "../../raft/util/scope.ts";

@@ -5,8 +5,7 @@ import type { ReadOptions } from "../../raft/client/options.ts";
 import { compareText } from "../../raft/codec/text.ts";
 import type { QueueSettings, QueueReport, SubscriptionInfo } from "../protocol/jobs.ts";
 import type { LeaseInfo } from "../protocol/leases.ts";
-import { nameRule } from "../protocol/locks.ts";
-import type { LockEntry, RequestId } from "../protocol/locks.ts";
+import { nameRule, type LockEntry, type RequestId } from "../protocol/locks.ts";
 import type { ScheduleStatus, SkipReason } from "../protocol/schedules.ts";
 import type { StoreCalls } from "./calls.ts";
 

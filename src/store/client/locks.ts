@@ -12,8 +12,7 @@ import {
 import type { CallOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
-import { nameRule } from "../protocol/locks.ts";
-import type { AcquireCommand, LockMode, RequestId } from "../protocol/locks.ts";
+import { nameRule, type AcquireCommand, type LockMode, type RequestId } from "../protocol/locks.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";
 import type { Scope } from "../../raft/util/scope.ts";
 

@@ -13,8 +13,7 @@ import type {
   Port,
 } from "../protocol/shared-memory.ts";
 import type { StoreBounds } from "../protocol/bounds.ts";
-import { lengthOf } from "../protocol/values.ts";
-import type { StoredValue } from "../protocol/values.ts";
+import { lengthOf, type StoredValue } from "../protocol/values.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 
 /** Overhead that is added to the length of each cached value. */

@@ -8,8 +8,7 @@ import { allPages, pageOf, rangeQuery } from "../protocol/ranges.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "../protocol/ranges.ts";
 import type { KeyEntry } from "../protocol/results.ts";
 import type { PlainValue } from "../protocol/values.ts";
-import { partialFailure } from "./calls.ts";
-import type { StoreCalls } from "./calls.ts";
+import { partialFailure, type StoreCalls } from "./calls.ts";
 import { readUntyped } from "./keys.ts";
 
 /** The result of `range`. A page has fewer keys than its `limit` if it would exceed about 256 KiB. */

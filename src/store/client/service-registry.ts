@@ -10,10 +10,8 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import type { Rule, Rules } from "../../raft/util/check-options.ts";
-import { nameAfter } from "../protocol/values.ts";
-import type { PlainValue } from "../protocol/values.ts";
-import { LeasedKey } from "./leases.ts";
-import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";
+import { nameAfter, type PlainValue } from "../protocol/values.ts";
+import { LeasedKey, type ClientLease, type ClientLeases, type LeaseUse } from "./leases.ts";
 import type { Scope } from "../../raft/util/scope.ts";
 
 /** Options for `register`. */

@@ -13,24 +13,19 @@ import {
   throwIfInvalid,
   withOptions,
 } from "../../raft/util/check-options.ts";
-import { equalTo, rangesOf, rowFrom } from "../protocol/indexes.ts";
-import type { IndexTarget } from "../protocol/indexes.ts";
+import { equalTo, rangesOf, rowFrom, type IndexTarget } from "../protocol/indexes.ts";
 import type { Expectation, Expiry, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import type { KeyEntry } from "../protocol/results.ts";
-import { keyIn, tablesIn } from "../protocol/define-machine.ts";
-import type { Machine, MachineTable } from "../protocol/define-machine.ts";
+import { keyIn, tablesIn, type Machine, type MachineTable } from "../protocol/define-machine.ts";
 import { isPlainObject } from "../protocol/plain-data.ts";
 import { withHidden } from "../protocol/hidden-fields.ts";
 import { lastMigrationOf, lenientReader, rowToStore } from "../protocol/rows.ts";
 import type { ReadRow, RowType } from "../protocol/rows.ts";
 import { parserOf } from "../protocol/schemas.ts";
-import { isKey, sameValue } from "../protocol/values.ts";
-import type { StoredValue } from "../protocol/values.ts";
-import { loadCache } from "./cache.ts";
-import type { Cache } from "./cache.ts";
-import { withLifetime } from "./calls.ts";
-import type { GetResult, plainPuts, StoreCalls } from "./calls.ts";
+import { isKey, sameValue, type StoredValue } from "../protocol/values.ts";
+import { loadCache, type Cache } from "./cache.ts";
+import { withLifetime, type GetResult, type plainPuts, type StoreCalls } from "./calls.ts";
 import {
   changeFrom,
   putRules,
@@ -42,10 +37,8 @@ import {
   writeRules,
 } from "./keys.ts";
 import type { ExpireResult, WriteResult, PutOptions, WriteOptions } from "./keys.ts";
-import { deletePrefix, readRange, scanRange } from "./ranges.ts";
-import type { RangeResult } from "./ranges.ts";
-import { watch } from "./watch.ts";
-import type { WatchEvent } from "./watch.ts";
+import { deletePrefix, readRange, scanRange, type RangeResult } from "./ranges.ts";
+import { watch, type WatchEvent } from "./watch.ts";
 
 /** Options for `Table.watch`. Without `key` and `prefix`, it watches the whole table. */
 export interface TableWatchOptions {

@@ -4,8 +4,7 @@
  */
 
 import type { StoreCommand } from "../protocol/commands.ts";
-import { isJobOperation, traceRule } from "../protocol/job-operations.ts";
-import type { EnqueueOperation } from "../protocol/job-operations.ts";
+import { isJobOperation, traceRule, type EnqueueOperation } from "../protocol/job-operations.ts";
 import type { ClaimedJob, EndResult, JobEnd } from "../protocol/jobs.ts";
 import type { NewEntry, SignalEntry } from "../protocol/journals.ts";
 import type { MachineQuery } from "../protocol/queries.ts";

@@ -8,8 +8,7 @@ import { Scope } from "../../raft/util/scope.ts";
 import type { RawRow } from "./keys.ts";
 import type { GetResult } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
-import { PATIENCE, SHED, Shedder } from "../../raft/util/load-shedding.ts";
-import type { Patience } from "../../raft/util/load-shedding.ts";
+import { PATIENCE, SHED, Shedder, type Patience } from "../../raft/util/load-shedding.ts";
 
 /** Maximum duration of a turn in milliseconds. A function can be slow, or wait for another transaction that is behind it in the line. */
 const MAX_TURN_MS = 1000;

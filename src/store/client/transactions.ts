@@ -5,11 +5,9 @@
 
 import { anything, callRules, checkOptions, format } from "../../raft/util/check-options.ts";
 import type { Calls } from "../../raft/client/calls.ts";
-import type { CallOptions } from "../../raft/client/options.ts";
-import { retryDelay } from "../../raft/client/options.ts";
+import { retryDelay, type CallOptions } from "../../raft/client/options.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { isRaftError, rejection } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { isRaftError, rejection, type RaftError } from "../../raft/errors.ts";
 import type { Applied } from "../../raft/interfaces/results.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/commands.ts";
@@ -21,8 +19,7 @@ import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
-import { fromStored, prefixIn } from "../protocol/values.ts";
-import type { PlainValue, Writable } from "../protocol/values.ts";
+import { fromStored, prefixIn, type PlainValue, type Writable } from "../protocol/values.ts";
 import { refusedJobError, isRefusal, refusalError } from "./calls.ts";
 import type { Convert, GetResult, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
@@ -32,23 +29,19 @@ import {
   messageRules,
   nameOf,
   sendOperation,
+  type JobIds,
+  type JobOptions,
+  type MessageOptions,
+  type SendSignal,
+  type SendOptions,
 } from "../protocol/job-arguments.ts";
 import type { Named, QueueOf } from "../protocol/define-queue.ts";
-import type {
-  JobIds,
-  JobOptions,
-  MessageOptions,
-  SendSignal,
-  SendOptions,
-} from "../protocol/job-arguments.ts";
-import { rawRow, storedOperation } from "./keys.ts";
+import { rawRow, storedOperation, type RawRow } from "./keys.ts";
 import type { Table, TableInTransaction, TableWrites } from "./table.ts";
-import { turnOf } from "./transaction-turns.ts";
-import type { Place, Seen, Turns } from "./transaction-turns.ts";
+import { turnOf, type Place, type Seen, type Turns } from "./transaction-turns.ts";
 import { pause } from "../../raft/util/scope.ts";
 import { expiryIn } from "../protocol/keys.ts";
 import { lastMigrationOf, readRow, rowToStore } from "../protocol/rows.ts";
-import type { RawRow } from "./keys.ts";
 
 /**
  * Writes that take effect together after your transaction function or job handler has returned, or not at all. All methods throw

@@ -13,19 +13,17 @@ import {
   must,
   throwIfInvalid,
   trueOrFalse,
+  type Rules,
 } from "../../raft/util/check-options.ts";
-import type { Rules } from "../../raft/util/check-options.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { changesFrom, prefixRule, sizeOfChange } from "../protocol/changes.ts";
 import type { ChangesAnswer, KeyChange, Selection } from "../protocol/changes.ts";
 import type { KeyEntry, RangeAnswer } from "../protocol/results.ts";
-import { endOfPrefix, isKey, MAX_KEY_LENGTH } from "../protocol/values.ts";
-import type { PlainValue } from "../protocol/values.ts";
+import { endOfPrefix, isKey, MAX_KEY_LENGTH, type PlainValue } from "../protocol/values.ts";
 import { loopOf } from "./event-loop.ts";
 import { Events } from "./events.ts";
 import { readUntyped } from "./keys.ts";
-import { lastPassed } from "../protocol/rows.ts";
-import type { ReadRow } from "../protocol/rows.ts";
+import { lastPassed, type ReadRow } from "../protocol/rows.ts";
 
 /** Options for `watch`: either a `key` or a `prefix`, and when the watch begins and ends. */
 export type WatchOptions = (

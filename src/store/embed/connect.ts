@@ -1,10 +1,8 @@
 /** `connect`: a client of the store, for a program without a member. */
 
-import { Client } from "../client/client.ts";
-import type { ClientOptions } from "../client/client.ts";
-import { TcpClientLink } from "../../raft/transport/tcp-client.ts";
+import { Client, type ClientOptions } from "../client/client.ts";
+import { TcpClientLink, type TcpClientLinkOptions } from "../../raft/transport/tcp-client.ts";
 import type { Credentials } from "../../raft/transport/authentication.ts";
-import type { TcpClientLinkOptions } from "../../raft/transport/tcp-client.ts";
 import { isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
 
 /** Options of `connect`. `endpoints` is required. */

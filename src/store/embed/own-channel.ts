@@ -1,7 +1,6 @@
 /** Connects each start of an embedded member with the client in its process (`protocol/shared-memory.ts`). */
 
-import { MessageChannel } from "node:worker_threads";
-import type { MessagePort } from "node:worker_threads";
+import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { LevelHost } from "../../raft/tables/level-host.ts";

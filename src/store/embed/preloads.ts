@@ -3,8 +3,7 @@
  * where they would open their ports and start their agents twice.
  */
 
-import { Worker } from "node:worker_threads";
-import type { WorkerOptions } from "node:worker_threads";
+import { Worker, type WorkerOptions } from "node:worker_threads";
 import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Settings } from "./options.ts";
 import type { Service } from "./run-member.ts";

@@ -9,12 +9,10 @@ import { Scope } from "../../raft/util/scope.ts";
 import { prepareFolder } from "../../raft/service/prepare-folder.ts";
 import { USERS } from "./folder-processes.ts";
 import { HealthServer } from "./health-server.ts";
-import { runMember } from "./member.ts";
-import type { Member } from "./member.ts";
+import { runMember, type Member } from "./member.ts";
 import { keepNote } from "../../raft/service/notes.ts";
 import { decodeCommand, FORMAT_VERSION, isData, STORE_NAME } from "../protocol/commands.ts";
-import { fingerprintOf } from "./notes.ts";
-import type { Note } from "./notes.ts";
+import { fingerprintOf, type Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
 
 export type Renew = (credentials: MemberCredentials) => void | Promise<void>;

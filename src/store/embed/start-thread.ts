@@ -6,16 +6,14 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { MessageChannel, MessagePort, receiveMessageOnPort } from "node:worker_threads";
 import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
-import { systemClock } from "../../raft/interfaces/clock.ts";
-import type { Timer } from "../../raft/interfaces/clock.ts";
+import { systemClock, type Timer } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import { onAbort } from "../../raft/util/scope.ts";
 import { heapAdvice, heapLimits } from "./heap.ts";
 import type { Note } from "./notes.ts";
 import type { Settings } from "./options.ts";
-import { flagsOfProcess } from "./preloads.ts";
-import type { NewThread } from "./preloads.ts";
+import { flagsOfProcess, type NewThread } from "./preloads.ts";
 import type { Service } from "./run-member.ts";
 
 export interface ThreadData {

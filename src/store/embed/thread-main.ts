@@ -6,8 +6,7 @@ import { isRaftError, messageOf } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { skipJsonWarning } from "../../raft/util/logging.ts";
 import { watchHeap } from "./heap.ts";
-import { serve } from "./run-member.ts";
-import type { Renew } from "./run-member.ts";
+import { serve, type Renew } from "./run-member.ts";
 import type { Order, Report, ThreadData } from "./start-thread.ts";
 
 /** Maximum numbers of log lines and of notes that wait until the service has read the last reports. The oldest are dropped. */

@@ -1,10 +1,8 @@
 /** Implements the HTTP calls that cannot simply use a `Client` method, because they wait or because that method keeps state. */
 
 import type { ReadOptions } from "../../raft/client/options.ts";
-import { isRaftError, rejection } from "../../raft/errors.ts";
-import type { RaftErrorCode } from "../../raft/errors.ts";
-import { refusalError } from "../client/calls.ts";
-import type { StoreCalls } from "../client/calls.ts";
+import { isRaftError, rejection, type RaftErrorCode } from "../../raft/errors.ts";
+import { refusalError, type StoreCalls } from "../client/calls.ts";
 import type { ClientParts, Client } from "../client/client.ts";
 import { NEEDS_WORKFLOW, uuidOf } from "../client/jobs/attempt.ts";
 import { infoOf } from "../client/jobs/lookups.ts";
@@ -17,17 +15,14 @@ import {
 } from "../client/keys.ts";
 import type { WriteResult, Transaction } from "../client/keys.ts";
 import { partsOfTrace } from "../client/traces.ts";
-import { ChangeReader } from "../client/watch.ts";
-import type { Step } from "../client/watch.ts";
+import { ChangeReader, type Step } from "../client/watch.ts";
 import type { Selection } from "../protocol/changes.ts";
 import type { JobEnd, WorkerId } from "../protocol/jobs.ts";
 import type { KeyOperation } from "../protocol/keys.ts";
 import type { AcquireCommand } from "../protocol/locks.ts";
-import { notYetError } from "../protocol/machine-calls.ts";
-import type { CallOutcome } from "../protocol/machine-calls.ts";
+import { notYetError, type CallOutcome } from "../protocol/machine-calls.ts";
 import { dataIn, isDataText } from "../protocol/plain-data.ts";
-import { fromStored } from "../protocol/values.ts";
-import type { PlainValue } from "../protocol/values.ts";
+import { fromStored, type PlainValue } from "../protocol/values.ts";
 import { format, isObject } from "../../raft/util/check-options.ts";
 import type { Scope } from "../../raft/util/scope.ts";
 import { MAX_BODY_BYTES } from "../util/web.ts";

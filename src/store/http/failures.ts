@@ -1,10 +1,8 @@
 /** The answers to requests that fail. Their status tells HTTP libraries whether they may repeat the request. */
 
-import { isRaftError, messageOf } from "../../raft/errors.ts";
-import type { RaftErrorCode } from "../../raft/errors.ts";
+import { isRaftError, messageOf, type RaftErrorCode } from "../../raft/errors.ts";
 import { anyText } from "../../raft/codec/rules.ts";
-import { choice, data, maybe, object, text } from "./shapes.ts";
-import type { ObjectOf } from "./shapes.ts";
+import { choice, data, maybe, object, text, type ObjectOf } from "./shapes.ts";
 
 const fields = {
   code: text(anyText),

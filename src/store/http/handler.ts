@@ -2,28 +2,21 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
-import { isRaftError, rejection } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { isRaftError, rejection, type RaftError } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
-import { storeCalls } from "../client/calls.ts";
-import type { StoreCalls } from "../client/calls.ts";
-import { partsOf } from "../client/client.ts";
-import type { ClientParts, Client } from "../client/client.ts";
+import { storeCalls, type StoreCalls } from "../client/calls.ts";
+import { partsOf, type ClientParts, type Client } from "../client/client.ts";
 import { traceOf, withTrace } from "../client/traces.ts";
 import { encodeAsApplication } from "../member/command-roles.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { PATIENCE, SHED } from "../../raft/util/load-shedding.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import { handlerOf } from "../../raft/util/exchange.ts";
-import type { Exchange } from "../../raft/util/exchange.ts";
+import { handlerOf, type Exchange } from "../../raft/util/exchange.ts";
 import { hasOwnHost, matcherOf, readBody } from "../util/web.ts";
-import { isOwnCluster } from "./calls.ts";
-import type { Context } from "./calls.ts";
-import { FAILURE, failureOf, refusal } from "./failures.ts";
-import type { Failure } from "./failures.ts";
-import { ROUTES } from "./routes.ts";
-import type { Route } from "./routes.ts";
+import { isOwnCluster, type Context } from "./calls.ts";
+import { FAILURE, failureOf, refusal, type Failure } from "./failures.ts";
+import { ROUTES, type Route } from "./routes.ts";
 import { jsonIn } from "./shapes.ts";
 
 /** Options for `httpHandler`. */

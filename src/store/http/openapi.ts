@@ -2,8 +2,7 @@
 
 import { version } from "../../raft/util/environment.ts";
 import { FAILURE, STATUSES } from "./failures.ts";
-import { ROUTES } from "./routes.ts";
-import type { Route } from "./routes.ts";
+import { ROUTES, type Route } from "./routes.ts";
 import type { Schema } from "./shapes.ts";
 
 const REPEATS: Readonly<Record<Route["repeat"], string>> = {

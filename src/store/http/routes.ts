@@ -6,28 +6,50 @@ import { Queue, Topic } from "../client/jobs/queue.ts";
 import { reasonFrom } from "../client/jobs/attempt.ts";
 import type { StepInfo } from "../client/jobs/history.ts";
 import type { JobInfo } from "../client/jobs/lookups.ts";
-import { transactionCommand } from "../client/keys.ts";
-import type { Transaction } from "../client/keys.ts";
+import { transactionCommand, type Transaction } from "../client/keys.ts";
 import { DEFAULT_TTL_MS } from "../client/leases.ts";
 import { prefixRule } from "../protocol/changes.ts";
 import { commands } from "../protocol/commands.ts";
 import { jobIdRule, limitRules, PRIORITIES, queueRule } from "../protocol/job-operations.ts";
-import { MAX_CONCURRENCY } from "../protocol/jobs.ts";
+import { MAX_CONCURRENCY, type JobEnd, type WorkerId } from "../protocol/jobs.ts";
 import { JOB_STATES } from "../protocol/results.ts";
-import type { JobEnd, WorkerId } from "../protocol/jobs.ts";
 import { leaseRequest, leaseTtlRule } from "../protocol/leases.ts";
 import { nameRule } from "../protocol/locks.ts";
-import { jsonFrom } from "../protocol/job-arguments.ts";
-import type { JobIds } from "../protocol/job-arguments.ts";
+import { jsonFrom, type JobIds } from "../protocol/job-arguments.ts";
 import { MAX_TRANSACTION_ITEMS } from "../protocol/transactions.ts";
 import type { PlainValue } from "../protocol/values.ts";
 import { integer } from "../../raft/util/check-options.ts";
-import { acquire, callMachine, claimedJobs, clusterOf, ended } from "./calls.ts";
-import { nextEvent, readJob, resultOfJob, transact, write } from "./calls.ts";
-import type { Context } from "./calls.ts";
-import { choice, data, date, flag, invalid, lease, list, maybe, object } from "./shapes.ts";
-import { position, text, variants, whole } from "./shapes.ts";
-import type { ObjectOf, Shape, Shapes } from "./shapes.ts";
+import {
+  acquire,
+  callMachine,
+  claimedJobs,
+  clusterOf,
+  ended,
+  nextEvent,
+  readJob,
+  resultOfJob,
+  transact,
+  write,
+  type Context,
+} from "./calls.ts";
+import {
+  choice,
+  data,
+  date,
+  flag,
+  invalid,
+  lease,
+  list,
+  maybe,
+  object,
+  position,
+  text,
+  variants,
+  whole,
+  type ObjectOf,
+  type Shape,
+  type Shapes,
+} from "./shapes.ts";
 import { rangeRules } from "../protocol/ranges.ts";
 import { deletePart } from "../client/ranges.ts";
 

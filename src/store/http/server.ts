@@ -13,8 +13,7 @@ import { anything, checkOptions, hostAndPort, trueOrFalse } from "../../raft/uti
 import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { limitToOneRequest, REQUEST_WITHIN_MS } from "../util/web.ts";
-import { Front, httpRules } from "./handler.ts";
-import type { HttpOptions } from "./handler.ts";
+import { Front, httpRules, type HttpOptions } from "./handler.ts";
 
 /** Options for `serveHttp`. */
 export interface HttpServerOptions extends HttpOptions {

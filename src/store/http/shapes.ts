@@ -2,13 +2,10 @@
 
 import { isUtf8 } from "node:buffer";
 import type { Fields } from "../../raft/codec/rules.ts";
-import { rejection } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { rejection, type RaftError } from "../../raft/errors.ts";
 import { dateFor, dateIn, exactJson, textOf } from "../protocol/plain-data.ts";
-import { orInvalid } from "../protocol/values.ts";
-import type { PlainValue } from "../protocol/values.ts";
-import { format, isObject, oneOf } from "../../raft/util/check-options.ts";
-import type { Rule } from "../../raft/util/check-options.ts";
+import { orInvalid, type PlainValue } from "../protocol/values.ts";
+import { format, isObject, oneOf, type Rule } from "../../raft/util/check-options.ts";
 
 /** A JSON Schema in the dialect of OpenAPI 3.1. */
 export type Schema = Readonly<Record<string, unknown>>;

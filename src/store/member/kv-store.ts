@@ -1,8 +1,7 @@
 /** Combines the key-value store and its client server into the options that a `RaftNode` needs. */
 
 import { arrayOf } from "../../raft/codec/rules.ts";
-import { rejection } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { rejection, type RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
@@ -22,15 +21,12 @@ import {
   spreadGroup,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
-import type { StoreBounds } from "../protocol/bounds.ts";
-import { STORE_BOUNDS } from "../protocol/bounds.ts";
-import { StoreMachine } from "./state-machine.ts";
-import type { StoreQuery } from "./state-machine.ts";
+import { STORE_BOUNDS, type StoreBounds } from "../protocol/bounds.ts";
+import { StoreMachine, type StoreQuery } from "./state-machine.ts";
 import { callsIn, canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
 import type { StoreResult } from "../protocol/commands.ts";
 import { AGAIN } from "../protocol/machine-calls.ts";
-import { machineRule } from "../protocol/define-machine.ts";
-import type { Machine } from "../protocol/define-machine.ts";
+import { machineRule, type Machine } from "../protocol/define-machine.ts";
 import { unpackQuery } from "../protocol/queries.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { Broadcasts, notLeading } from "./broadcasts.ts";
@@ -40,8 +36,7 @@ import { CommandRunner } from "./machines/command-runner.ts";
 import { IndexSteps } from "./releases/index-steps.ts";
 import type { Runner } from "./machines/context.ts";
 import { queryFor, QueryRunner } from "./machines/query-runner.ts";
-import { runWithTimeLimit, TimeLimit } from "./machines/time-limit.ts";
-import type { RunCommands } from "./machines/time-limit.ts";
+import { runWithTimeLimit, TimeLimit, type RunCommands } from "./machines/time-limit.ts";
 import { MirrorSource } from "./mirror-source.ts";
 import { describeFormat } from "./raise-format-version.ts";
 import { OwnRelease } from "./releases/own-release.ts";

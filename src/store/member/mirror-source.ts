@@ -2,11 +2,9 @@
 
 import type { MirrorUpdate, TableFeed, Tables } from "../../raft/interfaces/tables.ts";
 import type { Machine } from "../protocol/define-machine.ts";
-import { callName } from "../protocol/releases.ts";
-import type { ReleaseRecord } from "../protocol/releases.ts";
+import { callName, type ReleaseRecord } from "../protocol/releases.ts";
 import type { Board, MirrorMessage } from "../protocol/shared-memory.ts";
-import { ENTRIES_TABLE, ROWS_TABLE } from "../state/indexes.ts";
-import type { Index } from "../state/indexes.ts";
+import { ENTRIES_TABLE, ROWS_TABLE, type Index } from "../state/indexes.ts";
 import type { Keys } from "../state/keys.ts";
 import type { CallCounts } from "./machines/call-counts.ts";
 

@@ -6,8 +6,7 @@ import { version } from "../../raft/util/environment.ts";
 import type { JobEvent } from "../client/jobs/attempt.ts";
 import type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
 import { misfits } from "../protocol/rows.ts";
-import { Histogram, Metric } from "./prometheus.ts";
-import type { Labels } from "./prometheus.ts";
+import { Histogram, Metric, type Labels } from "./prometheus.ts";
 import { limitsReached } from "../../raft/util/bounds.ts";
 
 export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";

@@ -1,7 +1,6 @@
 /** The requests of channels that are not durable. `member/broadcasts.ts` explains them. */
 
-import { anyText, fields, natural } from "../../raft/codec/rules.ts";
-import type { Accepted } from "../../raft/codec/rules.ts";
+import { anyText, fields, natural, type Accepted } from "../../raft/codec/rules.ts";
 import { must, optional } from "../../raft/util/check-options.ts";
 import { command, resultOf, SETTING } from "./declarations.ts";
 import type { Bare } from "./results.ts";

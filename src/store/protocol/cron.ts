@@ -8,10 +8,8 @@
  * Time zone data differs between versions of Node. So members must not use this module when they apply a command.
  */
 
-import { format, must, throwIfInvalid } from "../../raft/util/check-options.ts";
-import type { Rule } from "../../raft/util/check-options.ts";
-import { fieldsOf } from "./cron-fields.ts";
-import type { CronFields } from "./cron-fields.ts";
+import { format, must, throwIfInvalid, type Rule } from "../../raft/util/check-options.ts";
+import { fieldsOf, type CronFields } from "./cron-fields.ts";
 
 const SECOND = 1_000;
 const MINUTE = 60 * SECOND;

@@ -4,10 +4,8 @@
  */
 
 import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
-import { anything } from "../../raft/util/check-options.ts";
-import type { Rule, Rules } from "../../raft/util/check-options.ts";
-import { refined, variants } from "../../raft/codec/rules.ts";
-import type { Accepted, Fields } from "../../raft/codec/rules.ts";
+import { anything, type Rule, type Rules } from "../../raft/util/check-options.ts";
+import { refined, variants, type Accepted, type Fields } from "../../raft/codec/rules.ts";
 
 /** Says who may send a command. `member/command-roles.ts` enforces it. */
 export type Role =

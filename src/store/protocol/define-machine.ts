@@ -8,20 +8,18 @@ import {
   isObject,
   must,
   throwIfInvalid,
+  type Rule,
 } from "../../raft/util/check-options.ts";
-import type { Rule } from "../../raft/util/check-options.ts";
 import type { CommandIndexes, FieldOf, NamedIndex, QueryIndexes } from "./index-types.ts";
 import { definitionRules, MAX_INDEXES, nameRule } from "./indexes.ts";
 import type { IndexDefinition, IndexTarget } from "./indexes.ts";
-import { migrationRule } from "./keys.ts";
-import type { Expiry } from "./keys.ts";
+import { migrationRule, type Expiry } from "./keys.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "./ranges.ts";
 import { keyFrom, orInvalid, textUpTo } from "./values.ts";
 import type { QueueOf } from "./define-queue.ts";
 import type { JobOptions, MessageOptions, SendSignal } from "./job-arguments.ts";
 import type { Plain, PlainResult, Writable } from "./plain-types.ts";
-import { parserOf } from "./schemas.ts";
-import type { Parse, StandardSchema } from "./schemas.ts";
+import { parserOf, type Parse, type StandardSchema } from "./schemas.ts";
 import type { Migration, RowType } from "./rows.ts";
 
 declare const VALUE: unique symbol;

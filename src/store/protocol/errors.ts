@@ -1,7 +1,6 @@
 /** The codes and the properties that the store adds to `RaftError`. */
 
-import { rejection } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { rejection, type RaftError } from "../../raft/errors.ts";
 
 declare module "../../raft/errors.ts" {
   interface ErrorCodes {

@@ -4,10 +4,8 @@
  */
 
 import { crc32 } from "node:zlib";
-import { arrayOf, fields } from "../../raft/codec/rules.ts";
-import type { Accepted, Fields } from "../../raft/codec/rules.ts";
-import { rejection } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { arrayOf, fields, type Accepted, type Fields } from "../../raft/codec/rules.ts";
+import { rejection, type RaftError } from "../../raft/errors.ts";
 import {
   anything,
   format,
@@ -21,11 +19,9 @@ import { invalidData } from "./errors.ts";
 import type { IndexRangeOptions, IndexScanOptions, Row } from "./index-types.ts";
 import { keyQueries } from "./keys.ts";
 import { isValidDate } from "./plain-data.ts";
-import { allPages, checkRange } from "./ranges.ts";
-import type { RangePage } from "./ranges.ts";
+import { allPages, checkRange, type RangePage } from "./ranges.ts";
 import type { Bare } from "./results.ts";
-import { textUpTo } from "./values.ts";
-import type { StoredValue } from "./values.ts";
+import { textUpTo, type StoredValue } from "./values.ts";
 import type { ReadRow } from "./rows.ts";
 
 /** Maximum number of indexes per table, and of fields per index. */

@@ -9,8 +9,8 @@ import {
   group as groupOf,
   isObject,
   throwIfInvalid,
+  type Rules,
 } from "../../raft/util/check-options.ts";
-import type { Rules } from "../../raft/util/check-options.ts";
 import { randomHex } from "../../raft/util/random.ts";
 import type { AnySignals, Named, WithSignals } from "./define-queue.ts";
 import { limitRules, MAX_DATA_BYTES, stepNameRule } from "./job-operations.ts";

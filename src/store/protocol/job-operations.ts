@@ -9,10 +9,8 @@ import {
   optional,
   trueOrFalse,
 } from "../../raft/util/check-options.ts";
-import { fields } from "../../raft/codec/rules.ts";
-import type { Fields } from "../../raft/codec/rules.ts";
-import { command, OTHER_DATA, resultOf } from "./declarations.ts";
-import type { CommandIn } from "./declarations.ts";
+import { fields, type Fields } from "../../raft/codec/rules.ts";
+import { command, OTHER_DATA, resultOf, type CommandIn } from "./declarations.ts";
 import { MAX_KEY_TTL_MS } from "./keys.ts";
 import type { Bare, Existing, OperationResult, Taken } from "./results.ts";
 import { isKey, isWellFormed, MAX_KEY_LENGTH } from "./values.ts";

@@ -3,8 +3,7 @@
  * log. Workers decide what it means, from the cluster time of each entry.
  */
 
-import { arrayOf, fields } from "../../raft/codec/rules.ts";
-import type { Accepted } from "../../raft/codec/rules.ts";
+import { arrayOf, fields, type Accepted } from "../../raft/codec/rules.ts";
 import type { RaftErrorCode } from "../../raft/errors.ts";
 import { integer, must, oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { commandIn } from "./declarations.ts";

@@ -2,8 +2,7 @@
 
 import type { LogIndex } from "../../raft/core/types.ts";
 import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
-import { integer, must, optional, trueOrFalse } from "../../raft/util/check-options.ts";
-import type { Rule } from "../../raft/util/check-options.ts";
+import { integer, must, optional, trueOrFalse, type Rule } from "../../raft/util/check-options.ts";
 import { fields, ruleOf, variants } from "../../raft/codec/rules.ts";
 import { command, KEY_WRITE, OTHER_DATA, resultOf } from "./declarations.ts";
 import type { KeyOperationResult } from "./results.ts";

@@ -1,11 +1,9 @@
 /** The commands for leases, and the query that lists them. */
 
-import { arrayOf } from "../../raft/codec/rules.ts";
-import type { Variant } from "../../raft/codec/rules.ts";
+import { arrayOf, type Variant } from "../../raft/codec/rules.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
 import { integer, optional } from "../../raft/util/check-options.ts";
-import { command, OF_HOLDER, OF_LEADER, resultOf } from "./declarations.ts";
-import type { CommandIn } from "./declarations.ts";
+import { command, OF_HOLDER, OF_LEADER, resultOf, type CommandIn } from "./declarations.ts";
 import type { Bare } from "./results.ts";
 import { keyOperations, MAX_RANGE_LIMIT } from "./keys.ts";
 import { textUpTo } from "./values.ts";

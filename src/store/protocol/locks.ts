@@ -2,10 +2,8 @@
 
 import type { LogIndex } from "../../raft/core/types.ts";
 import { integer, oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
-import { fields } from "../../raft/codec/rules.ts";
-import type { Fields } from "../../raft/codec/rules.ts";
-import { command, OTHER_DATA, resultOf } from "./declarations.ts";
-import type { CommandIn } from "./declarations.ts";
+import { fields, type Fields } from "../../raft/codec/rules.ts";
+import { command, OTHER_DATA, resultOf, type CommandIn } from "./declarations.ts";
 import { leaseRequest } from "./leases.ts";
 import type { Bare } from "./results.ts";
 import { nameAfter } from "./values.ts";

@@ -2,8 +2,7 @@
 
 import type { Expectation, KeyOperation } from "./keys.ts";
 import type { VersionedValue } from "./results.ts";
-import { copyOf, lengthOf, MAX_VALUE_LENGTH, sameValue } from "./values.ts";
-import type { StoredValue } from "./values.ts";
+import { copyOf, lengthOf, MAX_VALUE_LENGTH, sameValue, type StoredValue } from "./values.ts";
 
 /** The effect of an operation: the new value of the key (`undefined` if deleted), or the reason why the key is unchanged. */
 type ValueChange =

@@ -5,30 +5,20 @@
 
 import type { LogIndex } from "../../raft/core/types.ts";
 import { rejection } from "../../raft/errors.ts";
-import { arrayOf, pack, ruleOf, unpack, variants } from "../../raft/codec/rules.ts";
-import type { Variant } from "../../raft/codec/rules.ts";
+import { arrayOf, pack, ruleOf, unpack, variants, type Variant } from "../../raft/codec/rules.ts";
 import type { CallCount } from "./events.ts";
-import { broadcastQueries } from "./broadcasts.ts";
-import type { BroadcastsAnswer } from "./broadcasts.ts";
-import { changeQueries } from "./changes.ts";
-import type { ChangesAnswer } from "./changes.ts";
-import { indexQueries } from "./indexes.ts";
-import type { AnswerOfIndexes } from "./indexes.ts";
+import { broadcastQueries, type BroadcastsAnswer } from "./broadcasts.ts";
+import { changeQueries, type ChangesAnswer } from "./changes.ts";
+import { indexQueries, type AnswerOfIndexes } from "./indexes.ts";
 import { queueRule } from "./job-operations.ts";
-import { jobQueries } from "./jobs.ts";
-import type { AnswerOfJobs } from "./jobs.ts";
+import { jobQueries, type AnswerOfJobs } from "./jobs.ts";
 import { keyQueries } from "./keys.ts";
-import { leaseQueries } from "./leases.ts";
-import type { AnswerOfLeases } from "./leases.ts";
-import { lockQueries } from "./locks.ts";
-import type { AnswerOfLocks } from "./locks.ts";
-import { machineQueries } from "./machine-calls.ts";
-import type { CallAnswer } from "./machine-calls.ts";
-import { releaseQueries } from "./releases.ts";
-import type { AnswerOfMigrations, AnswerOfReleases } from "./releases.ts";
+import { leaseQueries, type AnswerOfLeases } from "./leases.ts";
+import { lockQueries, type AnswerOfLocks } from "./locks.ts";
+import { machineQueries, type CallAnswer } from "./machine-calls.ts";
+import { releaseQueries, type AnswerOfMigrations, type AnswerOfReleases } from "./releases.ts";
 import type { KeyAnswer } from "./results.ts";
-import { copyOf, keyFrom } from "./values.ts";
-import type { StoredValue } from "./values.ts";
+import { copyOf, keyFrom, type StoredValue } from "./values.ts";
 
 /** Maximum number of queues that one query measures. */
 export const QUEUES_PER_QUERY = 100;

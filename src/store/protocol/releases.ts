@@ -13,10 +13,8 @@ import { anyText, arrayOf, fields, natural, ruleOf } from "../../raft/codec/rule
 import type { Accepted } from "../../raft/codec/rules.ts";
 import { oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { command, OF_LEADER, resultOf } from "./declarations.ts";
-import { declarationsRule, nameRule, prefixOf, targetsRule } from "./indexes.ts";
-import type { IndexTarget } from "./indexes.ts";
-import { indexesOf, tablesIn } from "./define-machine.ts";
-import type { Machine } from "./define-machine.ts";
+import { declarationsRule, nameRule, prefixOf, targetsRule, type IndexTarget } from "./indexes.ts";
+import { indexesOf, tablesIn, type Machine } from "./define-machine.ts";
 import type { Bare } from "./results.ts";
 import { keyFrom, textUpTo, valueFrom } from "./values.ts";
 import { MAX_RANGE_LIMIT } from "./keys.ts";

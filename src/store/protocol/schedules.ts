@@ -1,10 +1,8 @@
 /** The commands for schedules, and for appointments (jobs that are due at a wall-clock time). */
 
 import { integer, oneOf, optional } from "../../raft/util/check-options.ts";
-import { arrayOf, fields } from "../../raft/codec/rules.ts";
-import type { Fields } from "../../raft/codec/rules.ts";
-import { command, OF_LEADER, resultOf, SETTING } from "./declarations.ts";
-import type { CommandIn } from "./declarations.ts";
+import { arrayOf, fields, type Fields } from "../../raft/codec/rules.ts";
+import { command, OF_LEADER, resultOf, SETTING, type CommandIn } from "./declarations.ts";
 import { dataRule, MAX_DELAY_MS, queueRule } from "./job-operations.ts";
 import { nameAfter, textUpTo } from "./values.ts";
 import type { Bare } from "./results.ts";

@@ -4,8 +4,7 @@ import { rejection } from "../../raft/errors.ts";
 import { isObject, must, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 import { attempt } from "./error-fields.ts";
-import { invalidData } from "./errors.ts";
-import type { DataIssue } from "./errors.ts";
+import { invalidData, type DataIssue } from "./errors.ts";
 import { snapshotOf } from "./hidden-fields.ts";
 
 /** A schema of zod, valibot, ArkType or any other library that follows https://standardschema.dev, version 1. It must be synchronous. */

@@ -3,8 +3,7 @@
 import { rejection } from "../../raft/errors.ts";
 import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
 import { arrayOf, fields } from "../../raft/codec/rules.ts";
-import { adviceIn, command, commandIn, resultOf } from "./declarations.ts";
-import type { CommandIn } from "./declarations.ts";
+import { adviceIn, command, commandIn, resultOf, type CommandIn } from "./declarations.ts";
 import { jobOperations } from "./job-operations.ts";
 import { condition, keyOperations } from "./keys.ts";
 import type { TransactionOutcome } from "./results.ts";

@@ -12,14 +12,12 @@
 
 import type { LogIndex } from "../../raft/core/types.ts";
 import { OK } from "../protocol/results.ts";
-import { itemsIn, leaseOf, leasesIn } from "../protocol/commands.ts";
-import type { StoreCommand } from "../protocol/commands.ts";
+import { itemsIn, leaseOf, leasesIn, type StoreCommand } from "../protocol/commands.ts";
 import type { Budget, Chore, Times } from "./budget.ts";
 import type { Deadline, Deadlines } from "./deadlines.ts";
 import type { Jobs } from "./jobs/jobs.ts";
 import type { Keys } from "./keys.ts";
-import { KINDS } from "./leases.ts";
-import type { Leases, LostProcess, Reference } from "./leases.ts";
+import { KINDS, type Leases, type LostProcess, type Reference } from "./leases.ts";
 import type { Locks } from "./locks.ts";
 import type { Moment } from "./moment.ts";
 import type { UndoableTables } from "./undoable-tables.ts";

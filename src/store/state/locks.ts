@@ -5,8 +5,7 @@
 
 import type { LogIndex } from "../../raft/core/types.ts";
 import type { StateTable } from "../../raft/interfaces/tables.ts";
-import { runSteps } from "../../raft/util/promises.ts";
-import type { Steps } from "../../raft/util/promises.ts";
+import { runSteps, type Steps } from "../../raft/util/promises.ts";
 import type {
   AcquireCommand,
   LockEntry,

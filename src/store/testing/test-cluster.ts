@@ -5,18 +5,14 @@ import { Calls } from "../../raft/client/calls.ts";
 import { draw, seedFrom } from "../../raft/core/state.ts";
 import { codeOf, rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
-import { storeCalls } from "../client/calls.ts";
-import type { StoreCalls } from "../client/calls.ts";
+import { storeCalls, type StoreCalls } from "../client/calls.ts";
 import { Client } from "../client/client.ts";
-import { ClientLeases } from "../client/leases.ts";
-import type { GrantLeaseOptions, Lease } from "../client/leases.ts";
-import { STORE_NAME } from "../protocol/commands.ts";
-import type { StoreCommand } from "../protocol/commands.ts";
+import { ClientLeases, type GrantLeaseOptions, type Lease } from "../client/leases.ts";
+import { STORE_NAME, type StoreCommand } from "../protocol/commands.ts";
 import { leaseTtlRule, MAX_LEASE_TTL_MS } from "../protocol/leases.ts";
 import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
 import type { Machine } from "../protocol/define-machine.ts";
-import { runWithTimeLimit } from "../member/machines/time-limit.ts";
-import type { RunCommands } from "../member/machines/time-limit.ts";
+import { runWithTimeLimit, type RunCommands } from "../member/machines/time-limit.ts";
 import type { StoreOptions } from "../member/kv-store.ts";
 import {
   anything,
@@ -25,8 +21,8 @@ import {
   must,
   throwIfInvalid,
   withOptions,
+  type Rules,
 } from "../../raft/util/check-options.ts";
-import type { Rules } from "../../raft/util/check-options.ts";
 import { withTimeAndRandom, wrapUuids } from "./replaced-globals.ts";
 import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
 import { MEMBERS, TestMembers } from "./test-members.ts";

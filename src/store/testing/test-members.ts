@@ -7,15 +7,13 @@ import type { StateTable, Tables, ValueCodec } from "../../raft/interfaces/table
 import { Deadlines } from "../state/deadlines.ts";
 import type { Index } from "../state/indexes.ts";
 import type { ScheduleStatus } from "../protocol/schedules.ts";
-import { kvStore } from "../member/kv-store.ts";
-import type { StoreOptions } from "../member/kv-store.ts";
+import { kvStore, type StoreOptions } from "../member/kv-store.ts";
 import { SECOND_RUN_AFTER_MS } from "../member/releases/check.ts";
 import { RaftNode } from "../../raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../raft/storage/memory.ts";
 import { memoryTables } from "../../raft/tables/memory.ts";
 import { MemoryNetwork } from "../../raft/transport/memory.ts";
-import { TestClock } from "./test-clock.ts";
-import type { TestLoop } from "./test-clock.ts";
+import { TestClock, type TestLoop } from "./test-clock.ts";
 import type { Pass } from "../state/releases.ts";
 import type { ReleaseRecord } from "../protocol/releases.ts";
 

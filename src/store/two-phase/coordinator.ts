@@ -20,15 +20,11 @@ import { Scope } from "../../raft/util/scope.ts";
 import type { JobIds } from "../protocol/job-arguments.ts";
 import { callScope } from "../client/calls.ts";
 import type { ClientLeases } from "../client/leases.ts";
-import { CollectedWrites } from "../client/transactions.ts";
-import type { TransactionWrites } from "../client/transactions.ts";
-import { Records } from "./records.ts";
-import type { Begun, Decided } from "./records.ts";
-import { Recovery } from "./abandoned-transactions.ts";
-import type { RecoverOptions } from "./abandoned-transactions.ts";
+import { CollectedWrites, type TransactionWrites } from "../client/transactions.ts";
+import { Records, type Begun, type Decided } from "./records.ts";
+import { Recovery, type RecoverOptions } from "./abandoned-transactions.ts";
 import type { TwoPhaseSource, TwoPhaseSources } from "./source.ts";
-import { partsOf } from "../client/client.ts";
-import type { Client } from "../client/client.ts";
+import { partsOf, type Client } from "../client/client.ts";
 
 type ConnectionOf<Source> = Source extends TwoPhaseSource<infer Connection> ? Connection : never;
 

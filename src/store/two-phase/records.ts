@@ -24,11 +24,9 @@ import type { TransactionOperation } from "../protocol/transactions.ts";
 import { fromStored } from "../protocol/values.ts";
 import type { StoreCalls } from "../client/calls.ts";
 import { stored } from "../client/keys.ts";
-import { readPages } from "../client/lists.ts";
-import type { ListOptions } from "../client/lists.ts";
+import { readPages, type ListOptions } from "../client/lists.ts";
 import { abortError } from "../client/transactions.ts";
-import { partsOf } from "../client/client.ts";
-import type { Client } from "../client/client.ts";
+import { partsOf, type Client } from "../client/client.ts";
 
 /** A transaction of `twoPhase` that is decided, but not yet committed in all of its sources. */
 export interface TwoPhaseInfo {

@@ -1,10 +1,8 @@
 /** Helpers for HTTP servers: they read bodies within limits, and block requests from the pages of other web sites. */
 
 import { createHash, timingSafeEqual } from "node:crypto";
-import { isIP } from "node:net";
-import type { Socket } from "node:net";
-import { rejection } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { isIP, type Socket } from "node:net";
+import { rejection, type RaftError } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import type { Exchange } from "../../raft/util/exchange.ts";
 

@@ -12,16 +12,14 @@ import { STORE_NAME } from "../../store/protocol/commands.ts";
 import { dataIn, textOf } from "../../store/protocol/plain-data.ts";
 import { fromStored, valueToJson } from "../../store/protocol/values.ts";
 import type { Letter } from "../../store/state/jobs/dead-letters.ts";
-import { isReplaced, keyOfJob } from "../../store/state/jobs/records.ts";
-import type { Job, JobContent } from "../../store/state/jobs/records.ts";
+import { isReplaced, keyOfJob, type Job, type JobContent } from "../../store/state/jobs/records.ts";
 import type { Schedule } from "../../store/state/jobs/schedules.ts";
 import type { KeyExpiry } from "../../store/state/keys.ts";
 import type { LinkedList } from "../../store/state/linked-records.ts";
 import { plainCodec, versionedValueCodec } from "../../store/state/record-codecs.ts";
 import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
 import type { Overview, Snapshot } from "../../store/state/snapshot-records.ts";
-import { EXPORT_FORMAT, OWN_KEYS } from "./lines.ts";
-import type { ExportCounts } from "./lines.ts";
+import { EXPORT_FORMAT, OWN_KEYS, type ExportCounts } from "./lines.ts";
 import { lastPassed } from "../../store/protocol/rows.ts";
 import type { ReleaseRecord } from "../../store/protocol/releases.ts";
 

@@ -7,8 +7,7 @@ import { withEntries } from "../../raft/node/backup-log.ts";
 import { encodeSessionCommand } from "../../raft/codec/sessions.ts";
 import { oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { systemRandom } from "../../raft/util/random.ts";
-import { partsOf } from "../../store/client/client.ts";
-import type { Client } from "../../store/client/client.ts";
+import { partsOf, type Client } from "../../store/client/client.ts";
 import { encodeCommand, STORE_NAME } from "../../store/protocol/commands.ts";
 
 /** The first member of a new cluster. */

@@ -13,23 +13,19 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import { partialFailure } from "../../store/client/calls.ts";
-import { partsOf } from "../../store/client/client.ts";
-import type { Client } from "../../store/client/client.ts";
-import { scheduleCommand } from "../../store/client/jobs/schedules.ts";
-import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
+import { partsOf, type Client } from "../../store/client/client.ts";
+import { scheduleCommand, type ScheduleOptions } from "../../store/client/jobs/schedules.ts";
 import type { CollectedWrites, TransactionClient } from "../../store/client/transactions.ts";
 import { encodeCommand } from "../../store/protocol/commands.ts";
 import { MAX_KEY_TTL_MS, migrationRule } from "../../store/protocol/keys.ts";
-import { enqueueOperation } from "../../store/protocol/job-arguments.ts";
-import type { JobOptions } from "../../store/protocol/job-arguments.ts";
+import { enqueueOperation, type JobOptions } from "../../store/protocol/job-arguments.ts";
 import { MAX_TRANSACTION_ITEMS } from "../../store/protocol/transactions.ts";
 import { fromStored, keyFrom, prefixIn, toStored } from "../../store/protocol/values.ts";
 import type { PlainValue } from "../../store/protocol/values.ts";
 import { swapsIn } from "./import-conflicts.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
-import { tablesIn } from "../../store/protocol/define-machine.ts";
-import type { Machine } from "../../store/protocol/define-machine.ts";
+import { tablesIn, type Machine } from "../../store/protocol/define-machine.ts";
 import { inspectRow, lastMigrationOf, passedIfOld } from "../../store/protocol/rows.ts";
 import type { RowType } from "../../store/protocol/rows.ts";
 

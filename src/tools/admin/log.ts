@@ -7,8 +7,7 @@ import type { Configuration, Entry } from "../../raft/core/types.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../store/protocol/commands.ts";
 import { decodeSessionCommand } from "../../raft/codec/sessions.ts";
-import { LogInspection } from "../../raft/storage/log/inspection.ts";
-import type { Damage } from "../../raft/storage/log/inspection.ts";
+import { LogInspection, type Damage } from "../../raft/storage/log/inspection.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
 import { isObject } from "../../raft/util/check-options.ts";
 

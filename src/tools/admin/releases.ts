@@ -3,8 +3,7 @@
 import { rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
-import { partsOf } from "../../store/client/client.ts";
-import type { Client } from "../../store/client/client.ts";
+import { partsOf, type Client } from "../../store/client/client.ts";
 import { Check, describeFinding } from "../../store/member/releases/check.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
 import type { Machine } from "../../store/protocol/define-machine.ts";

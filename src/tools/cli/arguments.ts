@@ -2,10 +2,8 @@
 
 import { existsSync, readFileSync } from "node:fs";
 import { createSecureContext } from "node:tls";
-import { Option } from "commander";
-import type { Command } from "commander";
-import { valueFromJson } from "../../index.ts";
-import type { PlainValue } from "../../index.ts";
+import { Option, type Command } from "commander";
+import { valueFromJson, type PlainValue } from "../../index.ts";
 import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
 import { addressFrom } from "../../raft/util/address.ts";

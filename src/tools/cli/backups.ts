@@ -7,8 +7,7 @@ import { dirname, join } from "node:path";
 import { pipeline } from "node:stream/promises";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { MemberClient, TcpClientLink } from "../../raft/client/index.ts";
-import type { CapturedState } from "../../raft/client/index.ts";
+import { MemberClient, TcpClientLink, type CapturedState } from "../../raft/client/index.ts";
 import { isRaftError, RaftError, storageFailure } from "../../raft/errors.ts";
 import { formatAddress, parseAddress } from "../../raft/util/address.ts";
 import { removeAtExit, rm } from "../../raft/util/folders.ts";
@@ -24,10 +23,9 @@ import {
   rescueStopped,
   restoreBackup,
   writeBackup,
+  type RescueSource,
 } from "../admin/index.ts";
-import type { RescueSource } from "../admin/index.ts";
-import { clientSettings } from "./arguments.ts";
-import type { ClientFlags } from "./arguments.ts";
+import { clientSettings, type ClientFlags } from "./arguments.ts";
 import { describeFailure, Exit, UsageError } from "./failures.ts";
 import { printError, showProgress, withStop, writeAll } from "./terminal.ts";
 

@@ -1,10 +1,8 @@
 /** Runs a command that calls a cluster: connects, prints text or JSON, sets the exit code and closes the client. */
 
-import { isRaftError } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { isRaftError, type RaftError } from "../../raft/errors.ts";
 import { TcpClientLink } from "../../raft/client/index.ts";
-import { clientSettings } from "./arguments.ts";
-import type { ClientFlags } from "./arguments.ts";
+import { clientSettings, type ClientFlags } from "./arguments.ts";
 import { describeFailure, Exit, exitCodeOf, withCause } from "./failures.ts";
 import { print, printError, printValue } from "./terminal.ts";
 

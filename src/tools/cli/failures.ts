@@ -1,7 +1,6 @@
 /** Errors of commands, and how they are printed. */
 
-import { isRaftError, messageOf } from "../../raft/errors.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { isRaftError, messageOf, type RaftError } from "../../raft/errors.ts";
 
 /** Invalid arguments. The message names the option and its value. */
 export class UsageError extends Error {

@@ -1,7 +1,6 @@
 /** Selects and runs a command. Only the selected command's module is loaded, so that small commands start fast. */
 
-import { Command } from "commander";
-import type { CommanderError, CommandUnknownOpts } from "commander";
+import { Command, type CommanderError, type CommandUnknownOpts } from "commander";
 import { version } from "../../raft/util/environment.ts";
 import { describeFailure, Exit, exitCodeOf, UsageError } from "./failures.ts";
 import { counted, printError } from "./terminal.ts";

@@ -6,8 +6,7 @@
  */
 
 import { randomUUID } from "node:crypto";
-import { once } from "node:events";
-import type { EventEmitter } from "node:events";
+import { once, type EventEmitter } from "node:events";
 import { styleText } from "node:util";
 import { visible } from "../../raft/util/logging.ts";
 

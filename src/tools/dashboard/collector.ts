@@ -4,8 +4,7 @@
  */
 
 import type { ClientLink, Clock, Connection, Timer } from "../../raft/index.ts";
-import type { Client, MemberStatus } from "../../index.ts";
-import { STORE_NAME } from "../../index.ts";
+import { STORE_NAME, type Client, type MemberStatus } from "../../index.ts";
 import { partsOf } from "../../store/client/client.ts";
 import { readLocks, readTwoPhase } from "./lists.ts";
 import { answerOf, checkOf, knownMembers, Probe, stateMachineOf, viewOf } from "./members.ts";

@@ -8,19 +8,14 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { extname } from "node:path";
 import type { Client } from "../../index.ts";
 import { RaftError } from "../../raft/errors.ts";
-import { systemClock } from "../../raft/index.ts";
-import type { Timer } from "../../raft/index.ts";
-import { checkOptions, must, trueOrFalse } from "../../raft/util/check-options.ts";
-import type { Rules } from "../../raft/util/check-options.ts";
+import { systemClock, type Timer } from "../../raft/index.ts";
+import { checkOptions, must, trueOrFalse, type Rules } from "../../raft/util/check-options.ts";
 import { partsOf } from "../../store/client/client.ts";
-import { handlerOf } from "../../raft/util/exchange.ts";
-import type { Exchange } from "../../raft/util/exchange.ts";
+import { handlerOf, type Exchange } from "../../raft/util/exchange.ts";
 import { readBody } from "../../store/util/web.ts";
-import { VIEWS } from "./api.ts";
-import type { PageSettings } from "./api.ts";
+import { VIEWS, type PageSettings } from "./api.ts";
 import { Collector } from "./collector.ts";
-import { answerChange, answerQuestion, refusal } from "./requests.ts";
-import type { Answer, Context } from "./requests.ts";
+import { answerChange, answerQuestion, refusal, type Answer, type Context } from "./requests.ts";
 import { TIMELINE_MS } from "./timeline.ts";
 
 /** Options for `dashboardHandler`. */

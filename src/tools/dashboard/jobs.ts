@@ -8,8 +8,7 @@ import { JobLookups } from "../../store/client/jobs/lookups.ts";
 import { listedQueue } from "../../store/client/lists.ts";
 import type { QueryForJobs } from "../../store/protocol/jobs.ts";
 import { holderOf } from "../../store/util/holders.ts";
-import { SHOWN_STEPS } from "./api.ts";
-import type { Answers, Job, JobLine, Page, Step } from "./api.ts";
+import { SHOWN_STEPS, type Answers, type Job, type JobLine, type Page, type Step } from "./api.ts";
 import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 

@@ -1,7 +1,6 @@
 /** Asks all members for their status, and combines the answers to one view of the cluster. */
 
-import { MemberClient } from "../../raft/client/index.ts";
-import type { RemoteStatus } from "../../raft/client/index.ts";
+import { MemberClient, type RemoteStatus } from "../../raft/client/index.ts";
 import { isRaftError, messageOf } from "../../raft/errors.ts";
 import type { ClientLink, Clock } from "../../raft/index.ts";
 import type { MemberStatus } from "../../index.ts";

@@ -1,10 +1,8 @@
 /** The parts that the requests for jobs and for tables share: their limits, the search through a list, and short forms of values. */
 
-import { valueToJson } from "../../index.ts";
-import type { PlainValue } from "../../index.ts";
+import { valueToJson, type PlainValue } from "../../index.ts";
 import { systemClock } from "../../raft/index.ts";
-import { PAGE_SIZE } from "./api.ts";
-import type { Cell, Page } from "./api.ts";
+import { PAGE_SIZE, type Cell, type Page } from "./api.ts";
 
 /**
  * The fields of a request. Both functions throw `RAFT_INVALID_COMMAND` for a value that is not a string, `text` also for a missing value.

@@ -5,13 +5,11 @@
 
 import { randomBytes } from "node:crypto";
 import { once } from "node:events";
-import { createServer } from "node:http";
-import type { IncomingMessage, Server } from "node:http";
+import { createServer, type IncomingMessage, type Server } from "node:http";
 import type { AddressInfo, Socket } from "node:net";
 import { messageOf, RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/index.ts";
-import { connect } from "../../index.ts";
-import type { Credentials, Client } from "../../index.ts";
+import { connect, type Credentials, type Client } from "../../index.ts";
 import { BACKLOG, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
 import { fromNode } from "../../raft/util/exchange.ts";
 import { hasOwnHost, limitToOneRequest, matcherOf } from "../../store/util/web.ts";

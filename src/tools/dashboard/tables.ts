@@ -3,14 +3,14 @@
  * `MACHINE/TABLE/KEY`, and a plain table `TABLE/KEY`.
  */
 
-import { valueFromJson } from "../../index.ts";
-import type {
-  CallOptions,
-  Expectation,
-  Client,
-  KeyEntry,
-  IndexInfo,
-  PlainValue,
+import {
+  valueFromJson,
+  type CallOptions,
+  type Expectation,
+  type Client,
+  type KeyEntry,
+  type IndexInfo,
+  type PlainValue,
 } from "../../index.ts";
 import { rejection } from "../../raft/errors.ts";
 import { partsOf } from "../../store/client/client.ts";

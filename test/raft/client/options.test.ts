@@ -4,8 +4,7 @@
  */
 
 import { describe, expect, test } from "vitest";
-import { connect } from "../../../src/index.ts";
-import type { Client } from "../../../src/index.ts";
+import { connect, type Client } from "../../../src/index.ts";
 import type { RaftClientOptions } from "../../../src/raft/client/options.ts";
 import { FakeCluster } from "../../store/support/fake-cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

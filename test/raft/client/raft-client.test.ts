@@ -7,8 +7,7 @@ import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import type { CallOptions, RaftClientOptions } from "../../../src/raft/client/options.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
-import { withClients } from "../../../src/raft/server/with-clients.ts";
-import type { WithClientsOptions } from "../../../src/raft/server/with-clients.ts";
+import { withClients, type WithClientsOptions } from "../../../src/raft/server/with-clients.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type {
   AppliedCommand,

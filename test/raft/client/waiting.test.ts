@@ -9,8 +9,7 @@ import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import { Notifier } from "../../../src/raft/interfaces/waiting.ts";
 import { World } from "../../store/support/world.ts";
 import { watch, Wire } from "../node/support/outcome.ts";
-import { Cluster } from "../../support/cluster.ts";
-import type { JournalOptions } from "../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
 
 const NO_LETTERS: Record<string, string> = {};

@@ -2,8 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import { stateMachineConformance } from "../../../src/store/testing/index.ts";
-import type { ConformanceCase } from "../../../src/store/testing/index.ts";
+import { stateMachineConformance, type ConformanceCase } from "../../../src/store/testing/index.ts";
 import { seededRandom } from "../../support/random.ts";
 import { failedCases } from "./support.ts";
 import { quickConformance } from "../../support/conformance.ts";

@@ -17,8 +17,7 @@ import type {
   StorageIdentity,
 } from "../../../src/raft/interfaces/storage.ts";
 import { storageConformance } from "../../../src/store/testing/index.ts";
-import { fixtureOf, NaiveStorage } from "./naive-storage.ts";
-import type { Disk } from "./naive-storage.ts";
+import { fixtureOf, NaiveStorage, type Disk } from "./naive-storage.ts";
 import { failedCases } from "./support.ts";
 
 function failuresOf(Implementation: new (disk: Disk) => Storage): Promise<readonly string[]> {

@@ -8,8 +8,7 @@ import type {
   ConnectionHandler,
   TransportHandler,
 } from "../../../src/raft/interfaces/transport.ts";
-import { failuresWith } from "./wrong-transport.ts";
-import type { Implementation } from "./wrong-transport.ts";
+import { failuresWith, type Implementation } from "./wrong-transport.ts";
 
 /** Returns a transport class that replaces the `onClient` of its handler. */
 function withOnClient(

@@ -10,8 +10,7 @@ import type {
   TransportContext,
   TransportHandler,
 } from "../../../src/raft/interfaces/transport.ts";
-import { failuresWith } from "./wrong-transport.ts";
-import type { Implementation } from "./wrong-transport.ts";
+import { failuresWith, type Implementation } from "./wrong-transport.ts";
 
 /** Returns the message with all its commands changed. */
 function changePayloads(

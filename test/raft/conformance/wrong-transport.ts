@@ -1,10 +1,8 @@
 /** Runs one case of the transport conformance suite against a wrong transport or client link. */
 
 import { expect } from "vitest";
-import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { Clock } from "../../../src/raft/interfaces/clock.ts";
-import { transportConformance } from "../../../src/store/testing/index.ts";
-import type { TransportFixture } from "../../../src/store/testing/index.ts";
+import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
+import { transportConformance, type TransportFixture } from "../../../src/store/testing/index.ts";
 import { MemoryNetwork, MemoryTransport } from "../../../src/raft/transport/memory.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import { failedCases } from "./support.ts";

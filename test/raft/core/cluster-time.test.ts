@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import type { Message } from "../../../src/raft/core/message.ts";
 import { from, snapshotAt } from "./support/say.ts";
-import { HEARTBEAT_MS } from "./support/server.ts";
-import type { Server } from "./support/server.ts";
+import { HEARTBEAT_MS, type Server } from "./support/server.ts";
 import { follower, leader } from "./support/story.ts";
 import { entry } from "./support/world.ts";
 

@@ -3,8 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { Network } from "./support/network.ts";
 import { from, snapshotAt } from "./support/say.ts";
-import { ELECTION_MS, Server } from "./support/server.ts";
-import type { Setup } from "./support/server.ts";
+import { ELECTION_MS, Server, type Setup } from "./support/server.ts";
 import { candidate, follower, leader, leaderInAgreement } from "./support/story.ts";
 import { configuration, configurationEntry, entries } from "./support/world.ts";
 

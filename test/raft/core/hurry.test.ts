@@ -5,8 +5,7 @@ import { hasLeaderLease } from "../../../src/raft/core/lease.ts";
 import { defaultRaftOptions, validateRaftOptions } from "../../../src/raft/core/options.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
-import { ELECTION_MS, HEARTBEAT_MS } from "./support/server.ts";
-import type { Server, Setup } from "./support/server.ts";
+import { ELECTION_MS, HEARTBEAT_MS, type Server, type Setup } from "./support/server.ts";
 import { follower, leaderInAgreement } from "./support/story.ts";
 
 const PROMISE_MS = 0.4 * ELECTION_MS;

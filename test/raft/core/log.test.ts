@@ -16,8 +16,8 @@ import {
   tailEntries,
   termAt,
   truncateFrom,
+  type Log,
 } from "../../../src/raft/core/log.ts";
-import type { Log } from "../../../src/raft/core/log.ts";
 import type { Entry, EntryId } from "../../../src/raft/core/types.ts";
 import { entries, entry } from "./support/world.ts";
 

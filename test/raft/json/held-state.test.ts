@@ -2,11 +2,9 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { Clock } from "../../../src/raft/interfaces/clock.ts";
+import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
 import { HeldState } from "../../../src/raft/json/held-state.ts";
-import type { DeepReadonly } from "../../../src/raft/json/values.ts";
-import { copyOf, fromText, toText } from "../../../src/raft/json/values.ts";
+import { copyOf, fromText, toText, type DeepReadonly } from "../../../src/raft/json/values.ts";
 import { Lines } from "../../store/embed/members.ts";
 
 /** Each step seems to take long, so it gets a turn of its own. */

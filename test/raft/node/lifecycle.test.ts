@@ -1,8 +1,7 @@
 /** Tests of the methods and events of a node around its life: start, status, waiting, transfer and stop. */
 
 import { expect, test } from "vitest";
-import { RaftNode } from "../../../src/raft/node/node.ts";
-import type { NodeOptions } from "../../../src/raft/node/node.ts";
+import { RaftNode, type NodeOptions } from "../../../src/raft/node/node.ts";
 import { memoryStorage, MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 import type { MemoryTransport } from "../../../src/raft/transport/memory.ts";

@@ -2,8 +2,7 @@
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { encodeMessage } from "../../../src/raft/transport/messages.ts";
-import { Cluster } from "../../support/cluster.ts";
-import type { JournalOptions } from "../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { DurableJournal } from "../../support/durable-journal.ts";
 import type { Journal } from "../../support/journal.ts";
 import { bytes, watch, Wire } from "./support/outcome.ts";

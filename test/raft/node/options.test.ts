@@ -2,9 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
-import { RaftNode } from "../../../src/raft/node/node.ts";
+import { RaftNode, type NodeOptions } from "../../../src/raft/node/node.ts";
 import { settingsOf } from "../../../src/raft/node/options.ts";
-import type { NodeOptions } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { Cluster } from "../../support/cluster.ts";

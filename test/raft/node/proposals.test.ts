@@ -5,8 +5,7 @@ import { expect, test } from "vitest";
 import type { Entry } from "../../../src/raft/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
-import { defaultNodeLimits } from "../../../src/raft/node/options.ts";
-import type { NodeLimits } from "../../../src/raft/node/options.ts";
+import { defaultNodeLimits, type NodeLimits } from "../../../src/raft/node/options.ts";
 import { Proposals } from "../../../src/raft/node/proposals.ts";
 
 /** Counts the outcomes of commands. */

@@ -4,11 +4,9 @@ import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
 import type { RaftError } from "../../../src/raft/errors.ts";
 import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
-import { Cluster } from "../../support/cluster.ts";
-import type { JournalNode } from "../../support/cluster.ts";
+import { Cluster, type JournalNode } from "../../support/cluster.ts";
 import { Journal } from "../../support/journal.ts";
-import type { Watched } from "./support/outcome.ts";
-import { bytes, failureOf, watch, Wire } from "./support/outcome.ts";
+import { bytes, failureOf, watch, Wire, type Watched } from "./support/outcome.ts";
 
 /** Without CheckQuorum a leader without connections stays leader, and accepts commands that are never committed. */
 const NO_CHECK_QUORUM = { tuning: { checkQuorum: false } } as const;

@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import type { RaftError } from "../../../src/raft/errors.ts";
 import type { ReclaimEffort } from "../../../src/raft/interfaces/state-machine.ts";
-import { Cluster } from "../../support/cluster.ts";
-import type { ClusterOptions } from "../../support/cluster.ts";
+import { Cluster, type ClusterOptions } from "../../support/cluster.ts";
 import { Disks, EXHAUSTED, FULL, LOW, MIB, ROOMY } from "../../support/disks.ts";
 import { DurableJournal } from "../../support/durable-journal.ts";
 import { Journal } from "../../support/journal.ts";

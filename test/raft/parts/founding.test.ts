@@ -2,8 +2,7 @@
 
 import { expect, test } from "vitest";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
-import type { JournalNode } from "../../support/cluster.ts";
-import { Cluster } from "../../support/cluster.ts";
+import { Cluster, type JournalNode } from "../../support/cluster.ts";
 import { removeFromLog } from "../../support/remove-from-log.ts";
 import { membersNamed } from "../node/support/members.ts";
 import { bytes, failureOf, Wire } from "../node/support/outcome.ts";

@@ -9,8 +9,7 @@ import {
   MAX_CLIENT_FRAME_BYTES,
   PROTOCOL_VERSION,
 } from "../../../src/raft/protocol/responses.ts";
-import { packStatus, statusFrom } from "../../../src/raft/protocol/status.ts";
-import type { RemoteStatus } from "../../../src/raft/protocol/status.ts";
+import { packStatus, statusFrom, type RemoteStatus } from "../../../src/raft/protocol/status.ts";
 import type { ClientResponse, ClusterInfo } from "../../../src/raft/protocol/responses.ts";
 
 const id = fc.integer({ min: 0, max: 2 ** 40 });

@@ -6,8 +6,7 @@ import { sessionLimitsOf, withSessions } from "../../../src/raft/server/sessions
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import type { LoggedResult, SessionOptions } from "../../../src/raft/server/sessions.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { StoreResult } from "../../../src/store/protocol/commands.ts";
+import { encodeCommand, type StoreResult } from "../../../src/store/protocol/commands.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";

@@ -8,8 +8,7 @@ import { CommandLoad } from "../../../src/raft/server/command-queue.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { Scans } from "../../../src/store/member/scans.ts";
-import { Cluster } from "../../support/cluster.ts";
-import type { JournalOptions } from "../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 import {
   CLIENTS,

@@ -1,8 +1,7 @@
 /** The calls of a definition: batches, watches, local reads and `whileLeading`. */
 
 import { expect, test } from "vitest";
-import { Refusal } from "../../../src/raft/index.ts";
-import type { CommandInfo, Definition } from "../../../src/raft/index.ts";
+import { Refusal, type CommandInfo, type Definition } from "../../../src/raft/index.ts";
 import { membersOf } from "./members.ts";
 
 type Total = { total: number };

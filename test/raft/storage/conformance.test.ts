@@ -3,8 +3,7 @@ import { join } from "node:path";
 import { Level } from "level";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { commandsFrom, snapshotAt } from "../../../src/raft/conformance/cases.ts";
-import { storageConformance } from "../../../src/raft/conformance/storage.ts";
-import type { StorageFixture } from "../../../src/raft/conformance/storage.ts";
+import { storageConformance, type StorageFixture } from "../../../src/raft/conformance/storage.ts";
 import type { Write } from "../../../src/raft/core/index.ts";
 import {
   fileStorage,

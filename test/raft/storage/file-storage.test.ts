@@ -13,8 +13,8 @@ import {
   stat,
   symlink,
   writeFile,
+  type FileHandle,
 } from "node:fs/promises";
-import type { FileHandle } from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
 import { tmpdir } from "node:os";
 import { join, relative } from "node:path";

@@ -8,8 +8,7 @@ import { RaftError } from "../../../src/raft/errors.ts";
 import { HEADER_BYTES, recordAt, seedOf } from "../../../src/raft/storage/log/format.ts";
 import type { Crash, FaultyDisk } from "../../support/faulty-disk.ts";
 import { seededRandom } from "../../support/random.ts";
-import { LogWorld, perform, steps, worlds } from "./log-world.ts";
-import type { Step, Trouble } from "./log-world.ts";
+import { LogWorld, perform, steps, worlds, type Step, type Trouble } from "./log-world.ts";
 
 test("rules 4, 40, 53 and 55: a log storage has the state of a simple model after any writes, faults and restarts @slow", async () => {
   const property = fc.asyncProperty(worlds, steps, async (options, sequence) => {

@@ -5,8 +5,7 @@ import type { SnapshotMeta, Write } from "../../../src/raft/core/types.ts";
 import type { RaftError } from "../../../src/raft/errors.ts";
 import type { OpenedStorage } from "../../../src/raft/interfaces/storage.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
-import { FaultyDisk } from "../../support/faulty-disk.ts";
-import type { Call, Crash, Fate } from "../../support/faulty-disk.ts";
+import { FaultyDisk, type Call, type Crash, type Fate } from "../../support/faulty-disk.ts";
 import { seededRandom } from "../../support/random.ts";
 import { command, commands, foundingRecord, hard, identity, snapshotAt, write } from "./support.ts";
 

@@ -17,8 +17,7 @@ import { RaftError } from "../../../src/raft/errors.ts";
 import type { OpenedStorage } from "../../../src/raft/interfaces/storage.ts";
 import { emptySnapshot } from "../../../src/raft/core/log.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
-import { FaultyDisk } from "../../support/faulty-disk.ts";
-import type { Call, Crash, Fate } from "../../support/faulty-disk.ts";
+import { FaultyDisk, type Call, type Crash, type Fate } from "../../support/faulty-disk.ts";
 import { seededRandom } from "../../support/random.ts";
 import { command, configuration, identity, write } from "./support.ts";
 

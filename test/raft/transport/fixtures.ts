@@ -3,8 +3,7 @@
 import { readFileSync } from "node:fs";
 import { isRaftError, type RaftErrorCode } from "../../../src/raft/errors.ts";
 import { heartbeat } from "../../../src/raft/conformance/transport-world.ts";
-import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { Clock } from "../../../src/raft/interfaces/clock.ts";
+import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Logger } from "../../../src/raft/interfaces/logger.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { type TlsOptions } from "../../../src/raft/transport/tls.ts";

@@ -1,7 +1,6 @@
 import { expect, test } from "vitest";
 import { isRaftError } from "../../../src/raft/errors.ts";
-import { decodeMessage, encodeMessage } from "../../../src/raft/index.ts";
-import type { PeerMessage } from "../../../src/raft/index.ts";
+import { decodeMessage, encodeMessage, type PeerMessage } from "../../../src/raft/index.ts";
 import { plain } from "../../../src/raft/conformance/cases.ts";
 import { messagesOfEveryType } from "../../../src/raft/conformance/transport-world.ts";
 

@@ -2,8 +2,7 @@
 
 import { X509Certificate } from "node:crypto";
 import { once } from "node:events";
-import { connect, createServer as createTcpServer } from "node:net";
-import type { AddressInfo, Socket } from "node:net";
+import { connect, createServer as createTcpServer, type AddressInfo, type Socket } from "node:net";
 import { hostname } from "node:os";
 import nodeTls, { connect as connectTls, createServer } from "node:tls";
 import type { ConnectionOptions } from "node:tls";
@@ -14,11 +13,10 @@ import { Metrics } from "../../../src/store/metrics/index.ts";
 import { dial } from "../../../src/raft/transport/dial.ts";
 import { frameOf } from "../../../src/raft/transport/frame.ts";
 import { WIRE_VERSION } from "../../../src/raft/transport/messages.ts";
-import { Security } from "../../../src/raft/transport/authentication.ts";
+import { Security, type Credentials } from "../../../src/raft/transport/authentication.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
-import type { Credentials } from "../../../src/raft/transport/authentication.ts";
 import { certificate, closeAll, deliver, Events, TestNode } from "./fixtures.ts";
 
 const [secret, next] = [createSecret(), createSecret()];

@@ -2,8 +2,7 @@
 // @module-tag slow
 
 import { once } from "node:events";
-import { createServer } from "node:net";
-import type { AddressInfo } from "node:net";
+import { createServer, type AddressInfo } from "node:net";
 import { afterEach, expect, onTestFinished, test } from "vitest";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { closeAll, deliver, TestNode } from "./fixtures.ts";

@@ -7,8 +7,7 @@ import { compileFunction } from "node:vm";
 import { deflateSync } from "node:zlib";
 import { describe, expect, test } from "vitest";
 import { BUGS } from "../../../sim/playground/bugs.ts";
-import { engineCode } from "../../../sim/playground/engine-code.ts";
-import type { PageData, RunPart } from "../../../sim/playground/engine-code.ts";
+import { engineCode, type PageData, type RunPart } from "../../../sim/playground/engine-code.ts";
 import { LESSONS, staleRead, timesOf } from "../../../sim/playground/lessons.ts";
 import { fragmentOf, MAX_LINK_CHARACTERS, sharedIn } from "../../../sim/playground/link.ts";
 import { Picture, termIn } from "../../../sim/playground/picture.ts";
@@ -19,8 +18,8 @@ import {
   refusalOf,
   scheduleOfSeed,
   withClick,
+  type Click,
 } from "../../../sim/playground/schedules.ts";
-import type { Click } from "../../../sim/playground/schedules.ts";
 import {
   begin,
   call,

@@ -4,8 +4,7 @@ import { fileURLToPath } from "node:url";
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { expect, onTestFinished } from "vitest";
 import { readMutants } from "../../../sim/tools/mutants/mutant.ts";
-import { record } from "../../../sim/playground/recording.ts";
-import type { PlayEvent } from "../../../sim/playground/recording.ts";
+import { record, type PlayEvent } from "../../../sim/playground/recording.ts";
 import type { Schedule } from "../../../sim/simulator/schedule/schedule.ts";
 
 export const PAGE = new URL("../../../dist/bundles/playground.html", import.meta.url);

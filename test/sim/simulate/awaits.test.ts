@@ -2,8 +2,7 @@
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { watchAwaits, within } from "../../../sim/simulate/service/awaits.ts";
-import type { Interruption } from "../../../sim/simulate/service/awaits.ts";
+import { watchAwaits, within, type Interruption } from "../../../sim/simulate/service/awaits.ts";
 import type { Task } from "../../../sim/simulate/service/journal.ts";
 
 test.each<[string, (promise: Promise<number>) => Promise<unknown>]>([

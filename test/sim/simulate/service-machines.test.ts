@@ -4,8 +4,7 @@ import assert from "node:assert/strict";
 import { expect, expectTypeOf, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
 import type { SimulateStoreOptions, StoreSeen } from "../../../sim/simulate/index.ts";
-import { defineMachine, defineQueue, table } from "../../../src/index.ts";
-import type { Job } from "../../../src/index.ts";
+import { defineMachine, defineQueue, table, type Job } from "../../../src/index.ts";
 import { newBilling, oldBilling } from "../../store/support/billing.ts";
 
 const SHORT = { members: 3, durationMs: 1000, callsPerSecond: 50, shrinkRuns: 0, seed: 1 };

@@ -6,8 +6,7 @@ import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import { Device } from "../../../sim/simulator/disk/device.ts";
 import { LogDisk } from "../../../sim/simulator/disk/log-disk.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
-import { Scheduler } from "../../../sim/simulator/engine/scheduler.ts";
-import type { Actor } from "../../../sim/simulator/engine/scheduler.ts";
+import { Scheduler, type Actor } from "../../../sim/simulator/engine/scheduler.ts";
 import { identity, write } from "../../raft/storage/support.ts";
 
 export const MODEL = {

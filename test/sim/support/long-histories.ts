@@ -1,13 +1,13 @@
 /** Generates long histories of a correct store. The same seed gives the same history. */
 
 import type { GoldenCommand } from "../../../sim/simulator/history/golden-log.ts";
-import { HistoryRecorder } from "../../../sim/simulator/history/history.ts";
-import type {
-  Call,
-  Found,
-  OpenOperation,
-  Operation,
-  Result,
+import {
+  HistoryRecorder,
+  type Call,
+  type Found,
+  type OpenOperation,
+  type Operation,
+  type Result,
 } from "../../../sim/simulator/history/history.ts";
 import { execute } from "../../../sim/simulator/history/register.ts";
 import { seededRandom } from "../../support/random.ts";

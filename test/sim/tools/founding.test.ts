@@ -6,8 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { expect, test } from "vitest";
-import { exploreFounding } from "../../../sim/tools/model-checker/founding.ts";
-import type { FoundingSetup } from "../../../sim/tools/model-checker/founding.ts";
+import { exploreFounding, type FoundingSetup } from "../../../sim/tools/model-checker/founding.ts";
 import { copyMutated } from "./mutated.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));

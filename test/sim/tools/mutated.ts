@@ -2,8 +2,7 @@
 
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { changed } from "../../../sim/tools/mutants/mutant.ts";
-import type { Change } from "../../../sim/tools/mutants/mutant.ts";
+import { changed, type Change } from "../../../sim/tools/mutants/mutant.ts";
 
 export function copyMutated(root: string, folder: string, changes: readonly Change[]): void {
   for (const name of ["src", "sim", "tsconfig.json", "package.json"])

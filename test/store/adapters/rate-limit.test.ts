@@ -2,8 +2,7 @@
 
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { Client } from "../../../src/index.ts";
-import { rateLimitStore } from "../../../src/store/adapters/index.ts";
-import type { RateLimitStoreOptions } from "../../../src/store/adapters/index.ts";
+import { rateLimitStore, type RateLimitStoreOptions } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { Gate, HOUR_MS, limitedApp, ODD_KEYS } from "./support.ts";
 

@@ -4,8 +4,7 @@ import { inspect, promisify } from "node:util";
 import session from "express-session";
 import { describe, expect, test } from "vitest";
 import type { Client } from "../../../src/index.ts";
-import { sessionStore } from "../../../src/store/adapters/index.ts";
-import type { SessionStoreOptions } from "../../../src/store/adapters/index.ts";
+import { sessionStore, type SessionStoreOptions } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { Gate, HOUR_MS, logIn, ODD_KEYS, SESSION_APPS } from "./support.ts";
 

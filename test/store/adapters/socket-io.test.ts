@@ -10,8 +10,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import type { PlainValue } from "../../../src/index.ts";
 import { socketIoAdapter } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
-import { chats, Gate, untilEnd } from "./support.ts";
-import type { Chat } from "./support.ts";
+import { chats, Gate, untilEnd, type Chat } from "./support.ts";
 
 async function setUp(parser?: unknown) {
   const db = await testCluster();

@@ -1,20 +1,17 @@
 /** Servers with the real libraries, for the tests of the adapters. */
 
 import { once } from "node:events";
-import { createServer } from "node:http";
-import type { RequestListener, Server as HttpServer } from "node:http";
+import { createServer, type RequestListener, type Server as HttpServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import cookies from "@fastify/cookie";
 import fastifySession from "@fastify/session";
 import express from "express";
-import { rateLimit } from "express-rate-limit";
-import type { Options } from "express-rate-limit";
+import { rateLimit, type Options } from "express-rate-limit";
 import session from "express-session";
 import Fastify from "fastify";
 import { Server } from "socket.io";
 import { ClusterAdapterWithHeartbeat } from "socket.io-adapter";
-import { io as connectTo } from "socket.io-client";
-import type { Socket } from "socket.io-client";
+import { io as connectTo, type Socket } from "socket.io-client";
 import { onTestFinished } from "vitest";
 import type { Client } from "../../../src/index.ts";
 import { sessionStore, socketIoAdapter } from "../../../src/store/adapters/index.ts";

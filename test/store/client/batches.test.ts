@@ -9,8 +9,7 @@ import {
 } from "../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
-import { failure, outcome, setUp } from "../support/client.ts";
-import type { Setup } from "../support/client.ts";
+import { failure, outcome, setUp, type Setup } from "../support/client.ts";
 import { TestStore } from "../support/test-store.ts";
 
 /** Creates a client that has a session. The next log index is 3. */

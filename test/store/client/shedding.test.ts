@@ -2,8 +2,7 @@
 // @module-tag slow
 
 import { afterEach, expect, test, vi } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
-import type { Client } from "../../../src/index.ts";
+import { defineMachine, table, type Client } from "../../../src/index.ts";
 import { loopOf } from "../../../src/store/client/event-loop.ts";
 import { httpHandler } from "../../../src/store/http/index.ts";
 import {

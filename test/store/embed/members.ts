@@ -6,8 +6,7 @@ import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import type { Worker } from "node:worker_threads";
 import { onTestFinished } from "vitest";
-import { embed } from "../../../src/index.ts";
-import type { Embedded, EmbedOptions, Logger } from "../../../src/index.ts";
+import { embed, type Embedded, type EmbedOptions, type Logger } from "../../../src/index.ts";
 import { freePorts, temporaryFolder } from "../../tools/cli/support.ts";
 
 /** Collects log lines. */

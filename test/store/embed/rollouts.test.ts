@@ -3,8 +3,7 @@
 
 import { expect, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table, workflow } from "../../../src/index.ts";
-import type { Embedded, Machine } from "../../../src/index.ts";
+import { defineMachine, table, workflow, type Embedded, type Machine } from "../../../src/index.ts";
 import { Lines, start, threeMembers } from "./members.ts";
 
 type User = { email: string };

@@ -2,8 +2,7 @@
 
 import { expect, onTestFinished, test, vi } from "vitest";
 import { embed } from "../../../src/store/embed/embed.ts";
-import { Client } from "../../../src/store/client/client.ts";
-import type { ClientOptions } from "../../../src/store/client/client.ts";
+import { Client, type ClientOptions } from "../../../src/store/client/client.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 
 const logger = { info() {}, warn() {}, error() {} };

@@ -1,10 +1,8 @@
 /** Tests long polls, the limits of a server for HTTP, and whom it refuses. */
 
 import { once } from "node:events";
-import { createServer } from "node:http";
-import type { IncomingMessage, Server, ServerResponse } from "node:http";
-import { Server as NetServer } from "node:net";
-import type { AddressInfo, Socket } from "node:net";
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import { Server as NetServer, type AddressInfo, type Socket } from "node:net";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { workflow } from "../../../src/index.ts";
 import { POLL_MS } from "../../../src/store/http/handler.ts";

@@ -2,14 +2,12 @@
 // @module-tag slow
 
 import { once } from "node:events";
-import { connect, createServer } from "node:net";
-import type { AddressInfo } from "node:net";
+import { connect, createServer, type AddressInfo } from "node:net";
 import fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { ROUTES } from "../../../src/store/http/routes.ts";
 import type { Schema } from "../../../src/store/http/shapes.ts";
-import { Caller, start } from "./support.ts";
-import type { Answer, Front } from "./support.ts";
+import { Caller, start, type Answer, type Front } from "./support.ts";
 
 /** Starts a proxy that closes the connection instead of passing on an answer. */
 async function droppingProxy(front: Front): Promise<Caller> {

@@ -3,16 +3,14 @@
 import { once } from "node:events";
 import { Agent, createServer, request } from "node:http";
 import type { IncomingHttpHeaders, IncomingMessage, OutgoingHttpHeaders } from "node:http";
-import { connect } from "node:net";
-import type { AddressInfo, Socket } from "node:net";
+import { connect, type AddressInfo, type Socket } from "node:net";
 import { text } from "node:stream/consumers";
 import { onTestFinished, vi } from "vitest";
 import { POLL_MS } from "../../../src/store/http/handler.ts";
 import { httpHandler, serveHttp } from "../../../src/store/http/index.ts";
 import type { HttpServer, HttpServerOptions } from "../../../src/store/http/index.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
-import { Client } from "../../../src/store/client/client.ts";
-import type { ClientOptions } from "../../../src/store/client/client.ts";
+import { Client, type ClientOptions } from "../../../src/store/client/client.ts";
 import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";

@@ -6,8 +6,7 @@ import { Client } from "../../../src/store/client/client.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import { Cluster } from "../../support/cluster.ts";
-import type { JournalOptions } from "../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { WallTime } from "../../../src/store/state/wall-time.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 

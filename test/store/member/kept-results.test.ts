@@ -3,13 +3,10 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
+import { encodeCommand, type StoreCommand } from "../../../src/store/protocol/commands.ts";
+import { encodeSessionCommand, type SessionResult } from "../../../src/raft/codec/sessions.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
-import { withSessions } from "../../../src/raft/server/sessions.ts";
-import type { LoggedResult } from "../../../src/raft/server/sessions.ts";
-import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
-import type { SessionResult } from "../../../src/raft/codec/sessions.ts";
+import { withSessions, type LoggedResult } from "../../../src/raft/server/sessions.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 

@@ -10,8 +10,8 @@ import {
   isPlain,
   itemsIn,
   versionIn,
+  type StoreCommand,
 } from "../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { command as declared, commandIn } from "../../../src/store/protocol/declarations.ts";
 import { keyOperations } from "../../../src/store/protocol/keys.ts";
 import { MAX_DEPTH } from "../../../src/raft/codec/msgpack-reader.ts";

@@ -1,8 +1,7 @@
 /** The checks of `defineMachine`. The compiler runs those that have `@ts-expect-error`. */
 
 import { expect, expectTypeOf, test } from "vitest";
-import { defineMachine, defineQueue, table } from "../../../src/index.ts";
-import type { MachineClient } from "../../../src/index.ts";
+import { defineMachine, defineQueue, table, type MachineClient } from "../../../src/index.ts";
 import { kvStore } from "../../../src/store/member/index.ts";
 
 interface Hold {

@@ -7,8 +7,8 @@ import {
   decodeCommand,
   encodeCommand,
   FORMAT_VERSION,
+  type StoreCommand,
 } from "../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { copyOf } from "../../../src/store/protocol/values.ts";
 import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-result.ts";
 import { EXAMPLES, finish, put } from "../support/example-commands.ts";

@@ -5,8 +5,7 @@ import { type } from "arktype";
 import * as v from "valibot";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
-import { defineMachine, table } from "../../../src/index.ts";
-import type { StandardSchema } from "../../../src/index.ts";
+import { defineMachine, table, type StandardSchema } from "../../../src/index.ts";
 import {
   inspectRow,
   MISFIT_ADVICE,

@@ -14,8 +14,7 @@ import type {
   Connection,
   ConnectionHandler,
 } from "../../../src/raft/interfaces/transport.ts";
-import { kvStore } from "../../../src/store/member/kv-store.ts";
-import type { StoreParts, StoreOptions } from "../../../src/store/member/kv-store.ts";
+import { kvStore, type StoreParts, type StoreOptions } from "../../../src/store/member/kv-store.ts";
 import { Reads } from "../../../src/raft/node/reads.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 

@@ -6,12 +6,10 @@
  */
 
 import type { CallOptions } from "../../../src/raft/client/options.ts";
-import { RaftError, rejection } from "../../../src/raft/errors.ts";
-import type { RaftErrorCode } from "../../../src/raft/errors.ts";
+import { RaftError, rejection, type RaftErrorCode } from "../../../src/raft/errors.ts";
 import type { Timer } from "../../../src/raft/interfaces/clock.ts";
 import type { Answered } from "../../../src/raft/interfaces/results.ts";
-import { Tracing } from "../../../src/store/client/calls.ts";
-import type { StoreCalls } from "../../../src/store/client/calls.ts";
+import { Tracing, type StoreCalls } from "../../../src/store/client/calls.ts";
 import { Election } from "../../../src/store/client/election.ts";
 import { ClientLeases } from "../../../src/store/client/leases.ts";
 import { Lock, lockFrom, LockRequests, semaphoreFrom } from "../../../src/store/client/locks.ts";
@@ -21,8 +19,7 @@ import type { Registration, RegisterOptions } from "../../../src/store/client/se
 import type { WatchEvent } from "../../../src/store/client/watch.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { Moment } from "../../../src/store/state/moment.ts";
-import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { CommandType } from "../../../src/store/protocol/commands.ts";
+import { encodeCommand, type CommandType } from "../../../src/store/protocol/commands.ts";
 import type { MachineAnswer, MachineQuery } from "../../../src/store/protocol/queries.ts";
 import type { StoredValue } from "../../../src/store/protocol/values.ts";
 import { onAbort } from "../../../src/raft/util/scope.ts";

@@ -5,8 +5,7 @@ import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts
 import type { RangeAnswer } from "../../../src/store/protocol/results.ts";
 import type { Expectation, KeyOperation, KeyQuery } from "../../../src/store/protocol/keys.ts";
 import type { TransactionCommand } from "../../../src/store/protocol/transactions.ts";
-import { toStored } from "../../../src/store/protocol/values.ts";
-import type { StoredValue } from "../../../src/store/protocol/values.ts";
+import { toStored, type StoredValue } from "../../../src/store/protocol/values.ts";
 
 const key: fc.Arbitrary<string> = fc.constantFrom("a", "b", "c", "ä", "😀", "zz", "\uffff");
 

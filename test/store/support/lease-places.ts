@@ -1,7 +1,6 @@
 /** Finds each field of each command and each nested operation in the declarations, and makes commands that name a lease there. */
 
-import { commands } from "../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
+import { commands, type StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { commandIn } from "../../../src/store/protocol/declarations.ts";
 import type { Rule, Rules } from "../../../src/raft/util/check-options.ts";
 

@@ -1,7 +1,6 @@
 /** Stored texts that no client writes. The leader refuses them in a value, but the data of a job is not checked. */
 
-import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
+import { encodeCommand, type StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 
 export function nested(depth: number, inner: string = ""): string {

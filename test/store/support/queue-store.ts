@@ -5,20 +5,19 @@ import type { Tables } from "../../../src/raft/interfaces/tables.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import type { StoreResult } from "../../../src/store/protocol/commands.ts";
 import type { EnqueueOperation } from "../../../src/store/protocol/job-operations.ts";
-import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
-import type {
-  AnswerOfJobs,
-  ClaimedJob,
-  DeadLetterList,
-  JobEnd,
-  JobStatus,
-  QueryForJobs,
-  QueueSettings,
-  QueueReport,
-  WorkerId,
+import {
+  DEFAULT_SETTINGS,
+  type AnswerOfJobs,
+  type ClaimedJob,
+  type DeadLetterList,
+  type JobEnd,
+  type JobStatus,
+  type QueryForJobs,
+  type QueueSettings,
+  type QueueReport,
+  type WorkerId,
 } from "../../../src/store/protocol/jobs.ts";
-import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
-import type { StoreBounds } from "../../../src/store/protocol/bounds.ts";
+import { STORE_BOUNDS, type StoreBounds } from "../../../src/store/protocol/bounds.ts";
 import { unpackNews } from "../../../src/store/protocol/packed-claims.ts";
 import { answerOf, withoutWait } from "../../support/waits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";

@@ -7,8 +7,7 @@ import { Client } from "../../../src/store/client/client.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { FORMAT_VERSION } from "../../../src/store/protocol/commands.ts";
 import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
-import { Cluster } from "../../support/cluster.ts";
-import type { JournalOptions } from "../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
 
 /** Starts members with these machines. */

@@ -3,8 +3,7 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import type { JobHandler, JobEvent } from "../../../src/store/client/jobs/attempt.ts";
 import { JobIds } from "../../../src/store/protocol/job-arguments.ts";
-import { Worker } from "../../../src/store/client/jobs/worker.ts";
-import type { WorkerSettings } from "../../../src/store/client/jobs/worker.ts";
+import { Worker, type WorkerSettings } from "../../../src/store/client/jobs/worker.ts";
 import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
 import type { JobEnd, QueueSettings } from "../../../src/store/protocol/jobs.ts";
 import type { StoredValue } from "../../../src/store/protocol/values.ts";

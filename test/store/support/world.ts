@@ -1,11 +1,8 @@
 /** A cluster of three real members with the key-value store, and its clients. Disks, network and time are simulated. */
 
-import { Client } from "../../../src/store/client/client.ts";
-import type { ClientOptions } from "../../../src/store/client/client.ts";
-import { kvStore } from "../../../src/store/member/kv-store.ts";
-import type { StoreOptions } from "../../../src/store/member/kv-store.ts";
-import { Cluster } from "../../support/cluster.ts";
-import type { ClusterOptions, JournalOptions } from "../../support/cluster.ts";
+import { Client, type ClientOptions } from "../../../src/store/client/client.ts";
+import { kvStore, type StoreOptions } from "../../../src/store/member/kv-store.ts";
+import { Cluster, type ClusterOptions, type JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
 
 /** Starts a cluster of one member with the store. The member does not lead yet. */

@@ -6,8 +6,7 @@ import { RaftError } from "../../../src/raft/errors.ts";
 import type { TwoPhaseTransaction } from "../../../src/store/two-phase/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { FakeSource, Gate, hang, refuse } from "../support/fake-source.ts";
-import { EVERYWHERE, NOWHERE, order, Shop } from "./shop.ts";
-import type { Sources } from "./shop.ts";
+import { EVERYWHERE, NOWHERE, order, Shop, type Sources } from "./shop.ts";
 import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
 
 type Tx = TwoPhaseTransaction<Sources>;

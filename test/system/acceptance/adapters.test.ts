@@ -16,8 +16,8 @@ import {
   logIn,
   SESSION_APPS,
   untilEnd,
+  type Chat,
 } from "../../store/adapters/support.ts";
-import type { Chat } from "../../store/adapters/support.ts";
 import { application } from "../../store/embed/application.ts";
 import { start, threeMembers } from "../../store/embed/members.ts";
 

@@ -1,7 +1,6 @@
 /** Tests commands that share log entries with three real services. The test waits for progress, so it passes at any speed. */
 
-import { fork } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect, defineMachine, table } from "../../../src/index.ts";

@@ -1,13 +1,11 @@
 /** Tests indexes with three real services that are killed, deployed and restored. `SEED=...` repeats the choices, but not the timing. */
 
-import { fork } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { connect, defineMachine, isRaftError, table } from "../../../src/index.ts";
-import type { Client } from "../../../src/index.ts";
+import { connect, defineMachine, isRaftError, table, type Client } from "../../../src/index.ts";
 import { IDS, memberEnvironment } from "../../support/example.ts";
 import { seededRandom } from "../../support/random.ts";
 import {

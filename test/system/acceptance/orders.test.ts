@@ -14,8 +14,7 @@ import type { Cache } from "../../../src/store/client/cache.ts";
 import { runningCluster, temporaryFolder, TIMING } from "../../tools/cli/support.ts";
 import { seededRandom } from "../../support/random.ts";
 import { Applications } from "./applications.ts";
-import { ExternalServices, SERVICES } from "./external-services.ts";
-import type { Service, ServiceCall } from "./external-services.ts";
+import { ExternalServices, SERVICES, type Service, type ServiceCall } from "./external-services.ts";
 import { serve } from "./serve.ts";
 import { seed } from "../../support/seed.ts";
 

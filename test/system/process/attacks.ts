@@ -1,11 +1,9 @@
 /** Commands and sequences of requests that need much memory. */
 
-import { encodeCommand } from "../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
+import { encodeCommand, type StoreCommand } from "../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
 import { flatList, nestedArrays, putOf, withField } from "../../store/support/odd-commands.ts";
-import { forEach, long, MIB, proposal, times } from "./small-heap.ts";
-import type { Clients } from "./small-heap.ts";
+import { forEach, long, MIB, proposal, times, type Clients } from "./small-heap.ts";
 
 export function transaction(then: readonly TransactionOperation[]): StoreCommand<"transaction"> {
   return { type: "transaction", when: [], then, else: [] };

@@ -4,8 +4,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { connect } from "../../../src/index.ts";
-import type { Connected, ConnectOptions } from "../../../src/index.ts";
+import { connect, type Connected, type ConnectOptions } from "../../../src/index.ts";
 import type { Client } from "../../../src/store/client/client.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import {

@@ -4,8 +4,7 @@ import assert from "node:assert/strict";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
 import type { CallAnswer } from "../../../src/store/protocol/machine-calls.ts";
-import { proposal, times } from "./small-heap.ts";
-import type { Clients } from "./small-heap.ts";
+import { proposal, times, type Clients } from "./small-heap.ts";
 
 export const target = (name: string, ...all: number[]) =>
   ({ type: "call", machine: "greedy", name, arguments: all }) as const;

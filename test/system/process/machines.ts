@@ -8,8 +8,7 @@ import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";
 import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
-import { Member } from "./member.ts";
-import type { MemberSettings } from "./member.ts";
+import { Member, type MemberSettings } from "./member.ts";
 import { Workload } from "./workload.ts";
 
 /** Long enough to tell an election from a busy machine. */

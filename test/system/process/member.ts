@@ -1,13 +1,11 @@
 /** One member of a cluster with real disks, connections and time. It runs in the process of the test, or in one that can be killed. */
 
-import { fork } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { isRaftError, RaftError } from "../../../src/raft/errors.ts";
-import type { RaftErrorCode } from "../../../src/raft/errors.ts";
+import { isRaftError, RaftError, type RaftErrorCode } from "../../../src/raft/errors.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import type { MemberOptions } from "../../../src/raft/node/options.ts";

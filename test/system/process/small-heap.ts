@@ -1,7 +1,6 @@
 /** Members in processes with a heap of 256 MiB, and clients that try to fill it. */
 
-import { spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, readFileSync } from "node:fs";
 import { join } from "node:path";
@@ -16,8 +15,7 @@ import type { StoreCommand, StoreResult } from "../../../src/store/protocol/comm
 import type { ClientRequest } from "../../../src/raft/protocol/requests.ts";
 import { decodeResponses, TARGET_FRAME_BYTES } from "../../../src/raft/protocol/responses.ts";
 import type { ClientResponse } from "../../../src/raft/protocol/responses.ts";
-import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
-import type { SessionCommand } from "../../../src/raft/codec/sessions.ts";
+import { encodeSessionCommand, type SessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { freePorts, PROGRAM, temporaryFolder } from "../../tools/cli/support.ts";
 import { requestFrame } from "../../store/support/request-frame.ts";

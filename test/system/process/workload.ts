@@ -9,8 +9,7 @@ import { isRaftError, RaftError } from "../../../src/raft/errors.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
-import { Ledger, tokenText } from "./ledger.ts";
-import type { WriteOutcome } from "./ledger.ts";
+import { Ledger, tokenText, type WriteOutcome } from "./ledger.ts";
 
 /**
  * Number of appends after which a writer continues with the next list. This limits the size of responses, which contain

@@ -5,8 +5,7 @@ import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { connect } from "../../../src/index.ts";
-import type { Client } from "../../../src/index.ts";
+import { connect, type Client } from "../../../src/index.ts";
 import { endpointsFrom, freePorts, Program } from "../../tools/cli/support.ts";
 import { APP, PATIENTLY, setUp, taskkill, tearDown, WindowsNode } from "./wine.ts";
 

@@ -1,7 +1,6 @@
 /** Runs the built command line in separate processes, and commands in this one. The scripts of the tiers build the command line first. */
 
-import { spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { existsSync } from "node:fs";
 import { mkdtemp, readFile, rm } from "node:fs/promises";

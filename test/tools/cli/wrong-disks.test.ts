@@ -13,8 +13,8 @@ import {
   quorate,
   startMember,
   temporaryFolder,
+  type Member,
 } from "./support.ts";
-import type { Member } from "./support.ts";
 
 const NAMES = ["n1", "n2", "n3"];
 

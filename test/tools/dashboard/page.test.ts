@@ -1,8 +1,7 @@
 /** Tests of the page with a real browser and with a plain HTTP client. The page runs from `dist`. */
 // @module-tag slow
 
-import { request } from "node:http";
-import type { IncomingMessage, RequestOptions } from "node:http";
+import { request, type IncomingMessage, type RequestOptions } from "node:http";
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { withClients } from "../../../src/raft/client/index.ts";

@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import type { RemoteStatus } from "../../../src/raft/protocol/status.ts";
 import { Load, Timeline, TIMELINE_MS } from "../../../src/tools/dashboard/timeline.ts";
-import { knownMembers, viewOf } from "../../../src/tools/dashboard/members.ts";
-import type { Answer } from "../../../src/tools/dashboard/members.ts";
+import { knownMembers, viewOf, type Answer } from "../../../src/tools/dashboard/members.ts";
 
 const MEMBERS = ["n1", "n2", "n3"].map((id) => ({
   id,

@@ -1,8 +1,7 @@
 /** Draws a lane for each member, with its roles, its log and the messages between the lanes. */
 
 import type { Mark, Message, NodeSpan } from "../report-page.ts";
-import { LEFT } from "./frame.ts";
-import type { Frame } from "./frame.ts";
+import { LEFT, type Frame } from "./frame.ts";
 import { colorOfTerm, lastingFaults, periodText, RED, run, timeText } from "./run.ts";
 
 /** Distance between two lanes, in pixels. */

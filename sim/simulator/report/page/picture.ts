@@ -1,8 +1,7 @@
 /** Draws the two pictures of the page as SVG: the visible part of the run, and the strip with the whole run. */
 
 import type { FaultSpan, OperationSpan } from "../report-page.ts";
-import { LEFT, TOP } from "./frame.ts";
-import type { Frame, View } from "./frame.ts";
+import { LEFT, TOP, type Frame, type View } from "./frame.ts";
 import { DEFINITIONS, LANE, Lanes } from "./members.ts";
 import {
   bars,

@@ -1,7 +1,6 @@
 /** The script of a report page. It handles the controls and the pointer, and redraws the run whenever the view changes. */
 
-import { Axis, Frame, STEP } from "./frame.ts";
-import type { View } from "./frame.ts";
+import { Axis, Frame, STEP, type View } from "./frame.ts";
 import { stateText } from "./members.ts";
 import { drawOverview, drawPicture } from "./picture.ts";
 import { bars, checkbox, element, isFault, isService, run } from "./run.ts";

@@ -1,15 +1,12 @@
 /** `explained-errors`: a valid call fails only with a code that `ALLOWED` has for its method and its situation, and a read is never `"unknown"`. */
 
 import type { CallOptions } from "../../../../src/raft/client/options.ts";
-import { isRaftError } from "../../../../src/raft/errors.ts";
-import type { RaftError, RaftErrorCode } from "../../../../src/raft/errors.ts";
+import { isRaftError, type RaftError, type RaftErrorCode } from "../../../../src/raft/errors.ts";
 import { SHED } from "../../../../src/raft/util/load-shedding.ts";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
-import { partsOf } from "../../../../src/store/client/client.ts";
-import type { Client } from "../../../../src/store/client/client.ts";
+import { partsOf, type Client } from "../../../../src/store/client/client.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
-import { EXCUSES } from "../../safety/excuses.ts";
-import type { Excuses, Happened } from "../../safety/excuses.ts";
+import { EXCUSES, type Excuses, type Happened } from "../../safety/excuses.ts";
 
 /** A call at its start. */
 interface StartedCall {

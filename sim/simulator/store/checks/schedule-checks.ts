@@ -4,8 +4,7 @@
  */
 
 import type { ScheduleSettings } from "../../../../src/store/protocol/schedules.ts";
-import { momentText } from "../model/naive-schedules.ts";
-import type { NaiveSchedule } from "../model/naive-schedules.ts";
+import { momentText, type NaiveSchedule } from "../model/naive-schedules.ts";
 import { PERIODS } from "../clients/random-command.ts";
 
 /** An occurrence that is less late always adds a job. */

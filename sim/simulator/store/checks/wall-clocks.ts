@@ -5,15 +5,13 @@
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
-import { correctMs } from "../../engine/wall-clock.ts";
-import type { SteadyClocks } from "../../engine/wall-clock.ts";
+import { correctMs, type SteadyClocks } from "../../engine/wall-clock.ts";
 import type { ActionType } from "../../schedule/action.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { momentText } from "../model/naive-schedules.ts";
 import type { StoreModel } from "../model/store-model.ts";
-import { broken, says } from "../clients/process.ts";
-import type { Step } from "../clients/process.ts";
+import { broken, says, type Step } from "../clients/process.ts";
 
 /** After these actions, the wrong clock may be that of the only voter. */
 const SHRINKING: ReadonlySet<ActionType> = new Set([

@@ -6,8 +6,7 @@
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { JobEnd, WorkerId } from "../../../../src/store/protocol/jobs.ts";
-import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
-import type { JobOperation } from "../../../../src/store/protocol/job-operations.ts";
+import { PRIORITIES, type JobOperation } from "../../../../src/store/protocol/job-operations.ts";
 import type { Expectation, KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";

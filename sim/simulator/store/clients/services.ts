@@ -7,11 +7,9 @@ import { Calls } from "../../../../src/raft/client/calls.ts";
 import type { Confirmation } from "../../../../src/raft/core/types.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import { survivable } from "../../../../src/store/client/jobs/unhandled-rejections.ts";
-import { partsOf } from "../../../../src/store/client/client.ts";
+import { partsOf, type Client } from "../../../../src/store/client/client.ts";
 import { CallerQueries } from "../../../../src/store/member/machines/caller-queries.ts";
-import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
-import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
-import type { Client } from "../../../../src/store/client/client.ts";
+import { STORE_BOUNDS, type StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import { InProcessReads } from "../../../../src/store/client/in-process-reads.ts";
 import { serveOwnClient } from "../../../../src/store/member/own-client.ts";
 import { Board } from "../../../../src/store/protocol/shared-memory.ts";
@@ -19,8 +17,7 @@ import type { OwnAnswers, OwnRequest, Port } from "../../../../src/store/protoco
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { StartedMember, WorkloadWorld } from "../../cluster/application.ts";
 import { SimClock } from "../../engine/clock.ts";
-import { KIND } from "../../engine/scheduler.ts";
-import type { Actor, Scheduler } from "../../engine/scheduler.ts";
+import { KIND, type Actor, type Scheduler } from "../../engine/scheduler.ts";
 import { newOperation } from "../../engine/trace.ts";
 import { SimClientLink } from "../../network/client-link.ts";
 import { isDeployed } from "../../schedule/deployment.ts";
@@ -37,8 +34,8 @@ import {
   DEPLOYED,
   ledgerOf,
   NOTE_PREFIX,
+  type Labels,
 } from "../features/ledger/machine.ts";
-import type { Labels } from "../features/ledger/machine.ts";
 import type { KeyOperation, OwnRead } from "./operation.ts";
 
 /** The services read the keys that were written last. */

@@ -17,21 +17,17 @@ import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { PlainValue } from "../../../../src/store/protocol/values.ts";
 import type { StartedMember, Workload, WorkloadWorld } from "../../cluster/application.ts";
 import { onTime } from "../../engine/timetable.ts";
-import { KIND } from "../../engine/scheduler.ts";
-import type { Scheduler } from "../../engine/scheduler.ts";
+import { KIND, type Scheduler } from "../../engine/scheduler.ts";
 import { newOperation } from "../../engine/trace.ts";
 import { allowsLeases, MAX_LEASE_DRIFT_PPM } from "../../schedule/leases.ts";
 import { isCall } from "../../schedule/schedule.ts";
 import type { CallType, ClientPlan, PlannedOperation } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { Attempts } from "../checks/attempts.ts";
-import { connect, linkToLeader } from "./client-process.ts";
-import type { ClientProcess } from "./client-process.ts";
+import { connect, linkToLeader, type ClientProcess } from "./client-process.ts";
 import { checkErrors } from "../checks/error-checks.ts";
-import { answerText, callText, commandText } from "./operation.ts";
-import type { KeyOperation } from "./operation.ts";
-import { FINISH_MS, LAST_RENEWAL_MS, LEASE_TTL_MS } from "./process.ts";
-import type { Process, Step } from "./process.ts";
+import { answerText, callText, commandText, type KeyOperation } from "./operation.ts";
+import { FINISH_MS, LAST_RENEWAL_MS, LEASE_TTL_MS, type Process, type Step } from "./process.ts";
 import {
   HOURLY_SCHEDULE,
   isOneTimeCode,

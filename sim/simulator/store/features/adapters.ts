@@ -5,12 +5,9 @@
 
 import { promisify } from "node:util";
 import { pause } from "../../../../src/raft/util/scope.ts";
-import { rateLimitStore } from "../../../../src/store/adapters/rate-limit.ts";
-import type { RateLimitStore } from "../../../../src/store/adapters/rate-limit.ts";
-import { sessionStore } from "../../../../src/store/adapters/sessions.ts";
-import type { SessionStore } from "../../../../src/store/adapters/sessions.ts";
-import { ignoreFault, inModel, says } from "../clients/process.ts";
-import type { Process, Step } from "../clients/process.ts";
+import { rateLimitStore, type RateLimitStore } from "../../../../src/store/adapters/rate-limit.ts";
+import { sessionStore, type SessionStore } from "../../../../src/store/adapters/sessions.ts";
+import { ignoreFault, inModel, says, type Process, type Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { replacing } from "./plans.ts";
 import { MONTH_MS } from "./tours/tour.ts";

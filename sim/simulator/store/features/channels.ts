@@ -8,8 +8,7 @@ import { pause, Scope } from "../../../../src/raft/util/scope.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { PlannedOperation, Schedule } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
-import { broken, says } from "../clients/process.ts";
-import type { Process, Step, StepCheck } from "../clients/process.ts";
+import { broken, says, type Process, type Step, type StepCheck } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 
 /** The channels of the processes. The first two share a name, and the last two share the leader's memory. */

@@ -5,8 +5,7 @@
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import { inModel } from "../clients/process.ts";
-import type { Scene, StepCheck } from "../clients/process.ts";
+import { inModel, type Scene, type StepCheck } from "../clients/process.ts";
 
 export interface Holding {
   readonly name: string;

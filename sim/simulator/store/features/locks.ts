@@ -2,14 +2,12 @@
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
-import { LockHandle } from "../../../../src/store/client/locks.ts";
-import type { HeldLock, Lock } from "../../../../src/store/client/locks.ts";
+import { LockHandle, type HeldLock, type Lock } from "../../../../src/store/client/locks.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
 import { broken, isNotAborted, LEASE_TTL_MS, says } from "../clients/process.ts";
 import type { Process, Step } from "../clients/process.ts";
 import type { Ending, Feature } from "./feature.ts";
-import { hasReleased, hasWritten, holds, ownsNothing } from "./lock-checks.ts";
-import type { Holding } from "./lock-checks.ts";
+import { hasReleased, hasWritten, holds, ownsNothing, type Holding } from "./lock-checks.ts";
 import { viewOf } from "./watch-checks.ts";
 
 /** A lock, and the rules for its holders. */

@@ -8,8 +8,7 @@ import { storeCalls } from "../../../../src/store/client/calls.ts";
 import { shrinks } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
-import { broken, LEASE_TTL_MS, says } from "../clients/process.ts";
-import type { Process, Step } from "../clients/process.ts";
+import { broken, LEASE_TTL_MS, says, type Process, type Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 
 const IDS = ["a", "b", "c", "d", "e", "f", "g", "h"];

@@ -7,8 +7,7 @@ import { pause } from "../../../../src/raft/util/scope.ts";
 import { defineMachine, table } from "../../../../src/store/protocol/define-machine.ts";
 import type { Machine } from "../../../../src/store/protocol/define-machine.ts";
 import { SEAL_PREFIX } from "../checks/to-history.ts";
-import { broken, ignoreFault, says } from "../clients/process.ts";
-import type { Process, Step } from "../clients/process.ts";
+import { broken, ignoreFault, says, type Process, type Step } from "../clients/process.ts";
 
 /** The `key` of the program of the type `"migration"` that writes the duplicate. Its schedule has three nodes and no faults. */
 export const FORGER = 3;

@@ -7,10 +7,8 @@ import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { Changes } from "../../../../src/store/protocol/changes.ts";
 import type { PlainValue, StoredValue } from "../../../../src/store/protocol/values.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
-import { inModel } from "../clients/process.ts";
-import type { StepCheck } from "../clients/process.ts";
-import { isDataOf } from "../model/store-model.ts";
-import type { StoreModel } from "../model/store-model.ts";
+import { inModel, type StepCheck } from "../clients/process.ts";
+import { isDataOf, type StoreModel } from "../model/store-model.ts";
 
 type Keys = ReadonlyMap<string, PlainValue>;
 

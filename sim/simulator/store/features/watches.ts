@@ -12,8 +12,7 @@ import type { Process, Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { owns } from "./lock-checks.ts";
 import { fail } from "./tours/tour.ts";
-import { hasCopy, isListed, viewOf } from "./watch-checks.ts";
-import type { View } from "./watch-checks.ts";
+import { hasCopy, isListed, viewOf, type View } from "./watch-checks.ts";
 
 const CACHED = "cached/";
 const SERVICE = "api";

@@ -9,8 +9,7 @@ import {
 } from "../../../../src/store/protocol/commands.ts";
 import type { StoreCommand, Sender } from "../../../../src/store/protocol/commands.ts";
 import type { Caller } from "../../../../src/raft/interfaces/transport.ts";
-import { decodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
-import type { SessionCommand } from "../../../../src/raft/codec/sessions.ts";
+import { decodeSessionCommand, type SessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import type { GoldenLog } from "../../safety/ghost.ts";
 
 /** The roles of hostile clients. The keys of their sessions are 1, 2 and 3. All other clients have random keys, and the role of a member. */

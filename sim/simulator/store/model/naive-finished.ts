@@ -8,8 +8,7 @@ import type {
 } from "../../../../src/store/protocol/jobs.ts";
 import type { JournalHead } from "../../../../src/store/protocol/journals.ts";
 import type { NaiveBudget } from "./naive-budget.ts";
-import { headOf } from "./naive-journals.ts";
-import type { NaiveJournal } from "./naive-journals.ts";
+import { headOf, type NaiveJournal } from "./naive-journals.ts";
 
 type Queue = { readonly name: string; readonly settings: QueueSettings };
 type Named = { readonly queue: string; readonly id: string };

@@ -11,8 +11,7 @@ import type {
   IndexInfo,
   Violation,
 } from "../../../../src/store/protocol/indexes.ts";
-import { fromStored, lengthOf } from "../../../../src/store/protocol/values.ts";
-import type { StoredValue } from "../../../../src/store/protocol/values.ts";
+import { fromStored, lengthOf, type StoredValue } from "../../../../src/store/protocol/values.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 
 /** The model does not say which example the store must choose. */

@@ -6,22 +6,22 @@
 import { isDeepStrictEqual } from "node:util";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
-import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
-import type {
-  EndResult,
-  JobEnd,
-  QueueCapacity,
-  QueueSettings,
-  WorkerId,
+import {
+  DEFAULT_SETTINGS,
+  type EndResult,
+  type JobEnd,
+  type QueueCapacity,
+  type QueueSettings,
+  type WorkerId,
 } from "../../../../src/store/protocol/jobs.ts";
-import type {
-  EnqueueOperation,
-  JobLimits,
-  JobOperation,
-  JobPriority,
-  SendOperation,
+import {
+  MAX_DELAY_MS,
+  type EnqueueOperation,
+  type JobLimits,
+  type JobOperation,
+  type JobPriority,
+  type SendOperation,
 } from "../../../../src/store/protocol/job-operations.ts";
-import { MAX_DELAY_MS } from "../../../../src/store/protocol/job-operations.ts";
 import type { JournalEntry, ParentLink } from "../../../../src/store/protocol/journals.ts";
 import { dataIn } from "../../../../src/store/protocol/plain-data.ts";
 import type { OperationResult } from "../../../../src/store/protocol/results.ts";
@@ -32,12 +32,10 @@ import type { Release } from "../../../../src/store/protocol/releases.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import { byTime, NaiveBudget } from "./naive-budget.ts";
 import { refusalBy, stopGroups } from "./naive-capacity.ts";
-import { showDeath, tellParent } from "./naive-children.ts";
-import type { Origin } from "./naive-children.ts";
+import { showDeath, tellParent, type Origin } from "./naive-children.ts";
 import { NaiveFinished } from "./naive-finished.ts";
 import { dueOf, laneOf, retryDelay } from "./naive-pace.ts";
-import { hasStarted, headOf } from "./naive-journals.ts";
-import type { NaiveJournal } from "./naive-journals.ts";
+import { hasStarted, headOf, type NaiveJournal } from "./naive-journals.ts";
 
 export interface NaiveQueue {
   readonly name: string;

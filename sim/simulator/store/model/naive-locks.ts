@@ -1,7 +1,6 @@
 /** A simple but slow model of leases and locks: arrays, which each command searches from the beginning. */
 
-import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
-import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
+import { STORE_BOUNDS, type StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { Sender } from "../../../../src/store/protocol/commands.ts";
 import type { GrantLeaseCommand } from "../../../../src/store/protocol/leases.ts";
 import type {

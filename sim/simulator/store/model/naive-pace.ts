@@ -1,8 +1,7 @@
 /** The part of the model of queues that decides which job starts next, and when. */
 
 import { crc32 } from "node:zlib";
-import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
-import type { JobPriority } from "../../../../src/store/protocol/job-operations.ts";
+import { PRIORITIES, type JobPriority } from "../../../../src/store/protocol/job-operations.ts";
 import type { QueueSettings } from "../../../../src/store/protocol/jobs.ts";
 
 type RateLimit = QueueSettings["rateLimit"];

@@ -4,8 +4,7 @@
  */
 
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
-import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
-import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
+import { STORE_BOUNDS, type StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { StoreCommand, StoreResult, Sender } from "../../../../src/store/protocol/commands.ts";
 import type {
   EndResult,
@@ -39,11 +38,9 @@ import type { Moment } from "../../../../src/store/state/moment.ts";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import type { Reading } from "./decoded-commands.ts";
-import { endDue, endLease, releaseRemains } from "./naive-expiry.ts";
-import type { End, Remains } from "./naive-expiry.ts";
+import { endDue, endLease, releaseRemains, type End, type Remains } from "./naive-expiry.ts";
 import { NaiveIndexes } from "./naive-indexes.ts";
-import { NaiveJobs } from "./naive-jobs.ts";
-import type { NaiveJob } from "./naive-jobs.ts";
+import { NaiveJobs, type NaiveJob } from "./naive-jobs.ts";
 import { NaiveLocks } from "./naive-locks.ts";
 import { NaiveSchedules } from "./naive-schedules.ts";
 import { refusalBy } from "./naive-capacity.ts";

@@ -3,13 +3,12 @@
 import type { InstallSnapshot } from "../../core/message.ts";
 import { isTermDurable } from "../../core/durability.ts";
 import { membersOf } from "../../core/membership.ts";
-import type { RaftState } from "../../core/state.ts";
+import { configurationOf, type RaftState } from "../../core/state.ts";
 import type { LogIndex, NodeId, SnapshotMeta, Term } from "../../core/types.ts";
 import type { RepairRequest, SnapshotChunk, StateRequest } from "../../interfaces/transport.ts";
 import { sizeOf } from "../../util/check-options.ts";
 import type { FileRefusal, IncomingFiles } from "../../interfaces/state-files.ts";
 import { nameOf } from "../../core/founding.ts";
-import { configurationOf } from "../../core/state.ts";
 import { RaftError } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { Settings } from "../options.ts";

@@ -30,8 +30,7 @@ import { atLimit } from "../../util/bounds.ts";
 import type { Settings } from "../options.ts";
 import type { SnapshotHost } from "./host.ts";
 import type { StoredSnapshots } from "./stored.ts";
-import { snapshotChunks, snapshotId } from "./taker.ts";
-import type { SnapshotTaker } from "./taker.ts";
+import { snapshotChunks, snapshotId, type SnapshotTaker } from "./taker.ts";
 
 /** Compaction keeps the entries that a follower needs after a snapshot, until the log has grown by this many times the snapshot's size. */
 const MAX_KEPT_SIZES = 4;

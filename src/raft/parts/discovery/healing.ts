@@ -13,8 +13,7 @@ import {
   nextConfiguration,
 } from "../../core/membership.ts";
 import { majority } from "../../core/quorum.ts";
-import { configurationOf } from "../../core/state.ts";
-import type { Leadership } from "../../core/state.ts";
+import { configurationOf, type Leadership } from "../../core/state.ts";
 import type { LogIndex, Member, NodeId } from "../../core/types.ts";
 import type { VoteAdvice } from "../../interfaces/extension.ts";
 import type { LeavingAdvice, Presence } from "../../interfaces/transport.ts";

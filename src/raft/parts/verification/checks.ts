@@ -6,11 +6,9 @@
  */
 
 import { has, membersOf } from "../../core/membership.ts";
-import { configurationOf } from "../../core/state.ts";
-import type { RaftState } from "../../core/state.ts";
+import { configurationOf, type RaftState } from "../../core/state.ts";
 import type { NodeId } from "../../core/types.ts";
-import { rejection } from "../../errors.ts";
-import type { RaftError } from "../../errors.ts";
+import { rejection, type RaftError } from "../../errors.ts";
 import type {
   CheckCost,
   ChecksumReport,
@@ -19,8 +17,7 @@ import type {
 } from "../../interfaces/transport.ts";
 import type { MemberVerdict, Verification } from "../../interfaces/verification.ts";
 import { MISSED } from "./checksum.ts";
-import { isMajority, verdictFor, verdictOf, withoutKeys } from "./verdict.ts";
-import type { Finding } from "./verdict.ts";
+import { isMajority, verdictFor, verdictOf, withoutKeys, type Finding } from "./verdict.ts";
 import type { PartSettings } from "../part.ts";
 
 /**

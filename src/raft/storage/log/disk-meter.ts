@@ -7,12 +7,10 @@
  * Another program can take the reserve. So a part of it is a file of zeros, the ballast, which is removed when the disk is almost full.
  */
 
-import { systemClock } from "../../interfaces/clock.ts";
-import type { Timer } from "../../interfaces/clock.ts";
+import { systemClock, type Timer } from "../../interfaces/clock.ts";
 import type { DiskUsage } from "../../interfaces/storage.ts";
 import { diskChannel } from "../../util/diagnostics-channels.ts";
-import { UNFINISHED } from "./folder.ts";
-import type { DiskGauge, LogFolder } from "./folder.ts";
+import { UNFINISHED, type DiskGauge, type LogFolder } from "./folder.ts";
 
 const MIB = 1024 * 1024;
 const BALLAST = "log/ballast";

@@ -13,8 +13,7 @@
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { verify } from "../checks.ts";
 import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
-import { publish, UNFINISHED, withFile } from "./folder.ts";
-import type { LogFile, LogFolder } from "./folder.ts";
+import { publish, UNFINISHED, withFile, type LogFile, type LogFolder } from "./folder.ts";
 import type { RecoveredLog } from "./read-segments.ts";
 
 export const GUARD = "guard";

@@ -4,8 +4,7 @@
  */
 
 import type { Entry, LogIndex } from "../../core/types.ts";
-import { messageOf, storageFailure } from "../../errors.ts";
-import type { RaftError } from "../../errors.ts";
+import { messageOf, storageFailure, type RaftError } from "../../errors.ts";
 import type { Change, FoundRecord, SegmentHeader } from "./format.ts";
 import { entriesIn, LogReader, recoverLog } from "./read-segments.ts";
 import type { LogFolder } from "./folder.ts";

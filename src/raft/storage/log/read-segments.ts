@@ -9,16 +9,13 @@
 import { messageOf, RaftError } from "../../errors.ts";
 import type { EntryRange, StorageIdentity } from "../../interfaces/storage.ts";
 import { verify } from "../checks.ts";
-import { withFile } from "./folder.ts";
-import type { LogFolder } from "./folder.ts";
+import { withFile, type LogFolder } from "./folder.ts";
 import { decodeHeader, HEADER_BYTES, nextHeaderAfter, recordAt, seedOf } from "./format.ts";
 import type { FoundRecord, SegmentHeader } from "./format.ts";
-import { LogState } from "./log-state.ts";
-import { nameOf, segmentNumbers } from "./segments.ts";
-import type { Segment, Segments } from "./segments.ts";
+import { LogState, type EntryPlace } from "./log-state.ts";
+import { nameOf, segmentNumbers, type Segment, type Segments } from "./segments.ts";
 import type { Entry } from "../../core/types.ts";
 import { decodeEntries, encodedSize, verifyChecksums } from "../../codec/log-entries.ts";
-import type { EntryPlace } from "./log-state.ts";
 
 export interface RecoveredLog extends Pick<LogReader, "segments" | "header" | "number"> {
   readonly state: LogState;

@@ -6,8 +6,7 @@
 
 import { decodeHeader, encodeHeader, HEADER_BYTES, seal, seedOf } from "./format.ts";
 import type { SegmentHeader } from "./format.ts";
-import { publish, UNFINISHED, withFile } from "./folder.ts";
-import type { LogFile, LogFolder } from "./folder.ts";
+import { publish, UNFINISHED, withFile, type LogFile, type LogFolder } from "./folder.ts";
 
 const NAME = /^log\/segment-[0-9a-f]{14}$/;
 /** If a record is too large for a normal segment, the size of its segment is rounded up to a multiple of this many bytes. */

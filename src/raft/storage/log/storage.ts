@@ -3,27 +3,24 @@
 import type { FoundingRecord } from "../../core/founding.ts";
 import type { Entry, Write } from "../../core/types.ts";
 import { RaftError, storageFailure } from "../../errors.ts";
-import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
-import type {
-  DiskUsage,
-  EntryRange,
-  OpenedStorage,
-  Storage,
-  StorageIdentity,
+import {
+  MAX_CHUNK_BYTES,
+  type DiskUsage,
+  type EntryRange,
+  type OpenedStorage,
+  type Storage,
+  type StorageIdentity,
 } from "../../interfaces/storage.ts";
 import { stretchesOf } from "../../codec/log-entries.ts";
 import { alreadyOpened, assertContract } from "../checks.ts";
-import { DiskMeter } from "./disk-meter.ts";
-import type { SpaceSettings } from "./disk-meter.ts";
+import { DiskMeter, type SpaceSettings } from "./disk-meter.ts";
 import { readEntries, recoverLog } from "./read-segments.ts";
-import { UNFINISHED_NAME } from "./folder.ts";
-import type { LogFolder } from "./folder.ts";
+import { UNFINISHED_NAME, type LogFolder } from "./folder.ts";
 import { sizeOf } from "./format.ts";
 import { Guard } from "./guard.ts";
 import { Segments, verifyLogVersion } from "./segments.ts";
 import { Snapshots } from "./snapshots.ts";
-import { Writer } from "./write-and-sync.ts";
-import type { WriterContext } from "./write-and-sync.ts";
+import { Writer, type WriterContext } from "./write-and-sync.ts";
 
 /** The parts of an open storage. */
 interface Session extends WriterContext {

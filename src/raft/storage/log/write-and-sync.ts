@@ -9,8 +9,7 @@ import type { LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";
 import { systemClock } from "../../interfaces/clock.ts";
 import { syncChannel } from "../../util/diagnostics-channels.ts";
-import type { Change } from "./format.ts";
-import { encodeRecord, entriesOffset } from "./format.ts";
+import { encodeRecord, entriesOffset, type Change } from "./format.ts";
 
 /** Maximum size in bytes of the buffer that records reuse. It grows to the longest one so far. */
 const MAX_BUFFER_BYTES = 1024 * 1024;

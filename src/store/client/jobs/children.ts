@@ -1,7 +1,6 @@
 /** Makes the entries with which an attempt of a workflow asks the members to add or cancel its children. */
 
-import { retryDelay } from "../../protocol/job-operations.ts";
-import type { EnqueueOperation } from "../../protocol/job-operations.ts";
+import { retryDelay, type EnqueueOperation } from "../../protocol/job-operations.ts";
 import type { NewEntry } from "../../protocol/journals.ts";
 import type { JobAttempt } from "./attempt.ts";
 import type { Journal, Label } from "./journal.ts";

@@ -10,8 +10,8 @@ import {
   format,
   isObject,
   throwIfInvalid,
+  type Rules,
 } from "../../../raft/util/check-options.ts";
-import type { Rules } from "../../../raft/util/check-options.ts";
 import type { Scope } from "../../../raft/util/scope.ts";
 import { cronRule } from "../../protocol/cron.ts";
 import { queueRule } from "../../protocol/job-operations.ts";
@@ -20,8 +20,7 @@ import { listSchedules } from "../lists.ts";
 import type { JobWrites } from "./job-writes.ts";
 import type { Job } from "./attempt.ts";
 import type { JobIds } from "../../protocol/job-arguments.ts";
-import { Queue, queueRules, workRules } from "./queue.ts";
-import type { QueueOptions, WorkOptions } from "./queue.ts";
+import { Queue, queueRules, workRules, type QueueOptions, type WorkOptions } from "./queue.ts";
 import { checkName, checkZoneOfInterval, scheduleRules, setSchedule } from "./schedules.ts";
 import type { ScheduleOptions } from "./schedules.ts";
 import { isWorkflow, NEEDS_QUEUE } from "./workflow.ts";

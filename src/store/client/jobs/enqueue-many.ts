@@ -17,8 +17,7 @@ import { jobOperation, jobRules } from "../../protocol/job-arguments.ts";
 import type { Named } from "../../protocol/define-queue.ts";
 import type { JobIds, JobOptions } from "../../protocol/job-arguments.ts";
 import type { JobState, OperationResult } from "../../protocol/results.ts";
-import { refusedJobError, partialFailure } from "../calls.ts";
-import type { StoreCalls } from "../calls.ts";
+import { refusedJobError, partialFailure, type StoreCalls } from "../calls.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** A job for `enqueueMany`. */

@@ -3,14 +3,12 @@
 import { AsyncResource } from "node:async_hooks";
 import type { RaftError } from "../../../raft/errors.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
-import { recordedError } from "../../protocol/journals.ts";
-import type { NewEntry } from "../../protocol/journals.ts";
+import { recordedError, type NewEntry } from "../../protocol/journals.ts";
 import type { JobAttempt, Outcome } from "./attempt.ts";
 import { givenNameOf, isEnd, keyOf, valueOf } from "./journal.ts";
 import type { History, Journal, Label } from "./journal.ts";
 import { Replay } from "./replay.ts";
-import { errorFrom } from "./step.ts";
-import type { Task } from "./step.ts";
+import { errorFrom, type Task } from "./step.ts";
 import { errorsIn, survivable } from "./unhandled-rejections.ts";
 import type { Wait, WaitRequest } from "./waits.ts";
 

@@ -2,14 +2,11 @@
 
 import { rejection } from "../../../raft/errors.ts";
 import { throwIfInvalid } from "../../../raft/util/check-options.ts";
-import { machineRule, tablesIn } from "../../protocol/define-machine.ts";
-import type { Machine } from "../../protocol/define-machine.ts";
+import { machineRule, tablesIn, type Machine } from "../../protocol/define-machine.ts";
 import type { RowType } from "../../protocol/rows.ts";
 import type { Table, TableWrites } from "../table.ts";
-import { callOf } from "../machines.ts";
-import type { MachineCall } from "../machines.ts";
-import { CollectedWrites } from "../transactions.ts";
-import type { TransactionWrites } from "../transactions.ts";
+import { callOf, type MachineCall } from "../machines.ts";
+import { CollectedWrites, type TransactionWrites } from "../transactions.ts";
 
 /** The `tx` argument of a job handler. Its writes take effect atomically when the job is recorded as done, or not at all. */
 export interface JobWrites extends TransactionWrites {

@@ -6,13 +6,10 @@
 import { RaftError } from "../../../raft/errors.ts";
 import type { Timer } from "../../../raft/interfaces/clock.ts";
 import { format } from "../../../raft/util/check-options.ts";
-import { recordedError } from "../../protocol/journals.ts";
-import type { NewEntry } from "../../protocol/journals.ts";
-import { parkingFor, reasonFrom } from "./attempt.ts";
-import type { JobAttempt } from "./attempt.ts";
+import { recordedError, type NewEntry } from "../../protocol/journals.ts";
+import { parkingFor, reasonFrom, type JobAttempt } from "./attempt.ts";
 import type { FlowCalls } from "./flow-calls.ts";
-import { isReversal } from "./journal.ts";
-import type { Journal } from "./journal.ts";
+import { isReversal, type Journal } from "./journal.ts";
 import type { StepAttempt } from "./step.ts";
 
 type Parking = ReturnType<typeof parkingFor>;

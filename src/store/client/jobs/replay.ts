@@ -1,8 +1,7 @@
 /** Compares the calls of a workflow with the records of its earlier attempts, which other code may have written. */
 
 import { format } from "../../../raft/util/check-options.ts";
-import { givenNameOf, keyOf } from "./journal.ts";
-import type { Journal, Label } from "./journal.ts";
+import { givenNameOf, keyOf, type Journal, type Label } from "./journal.ts";
 
 export class Replay {
   readonly #journal: Journal;

@@ -6,10 +6,10 @@ import {
   checkOptions,
   format,
   throwIfInvalid,
+  type Rules,
 } from "../../../raft/util/check-options.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import { rejection } from "../../../raft/errors.ts";
-import type { Rules } from "../../../raft/util/check-options.ts";
 import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
 import type { PlainValue } from "../../protocol/values.ts";
 import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";

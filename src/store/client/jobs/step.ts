@@ -4,10 +4,8 @@ import { isError, RaftError } from "../../../raft/errors.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import { attempt as orUndefined, errorWith, fieldsOf } from "../../protocol/error-fields.ts";
 import { retryDelay } from "../../protocol/job-operations.ts";
-import { MAX_ERROR_TEXT, MAX_RESULT_BYTES } from "../../protocol/journals.ts";
-import type { NewEntry } from "../../protocol/journals.ts";
-import { jsonFrom } from "../../protocol/job-arguments.ts";
-import type { JobOptions } from "../../protocol/job-arguments.ts";
+import { MAX_ERROR_TEXT, MAX_RESULT_BYTES, type NewEntry } from "../../protocol/journals.ts";
+import { jsonFrom, type JobOptions } from "../../protocol/job-arguments.ts";
 import { fromStored } from "../../protocol/values.ts";
 import {
   ABORTED_MS,
@@ -19,8 +17,7 @@ import {
   uuidOf,
 } from "./attempt.ts";
 import type { JobAttempt, Outcome } from "./attempt.ts";
-import { CollectedJobWrites } from "./job-writes.ts";
-import type { JobWrites } from "./job-writes.ts";
+import { CollectedJobWrites, type JobWrites } from "./job-writes.ts";
 import type { Label } from "./journal.ts";
 
 /** The argument of a step and of its `undo`. */

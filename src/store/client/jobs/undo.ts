@@ -3,13 +3,10 @@
 import { isRaftError } from "../../../raft/errors.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import { isJobOperation } from "../../protocol/job-operations.ts";
-import { recordedError } from "../../protocol/journals.ts";
-import type { NewEntry } from "../../protocol/journals.ts";
+import { recordedError, type NewEntry } from "../../protocol/journals.ts";
 import { prefixIn } from "../../protocol/values.ts";
-import { reasonFrom } from "./attempt.ts";
-import type { JobAttempt } from "./attempt.ts";
-import { isReversal, keyOf, valueOf } from "./journal.ts";
-import type { Journal, Label } from "./journal.ts";
+import { reasonFrom, type JobAttempt } from "./attempt.ts";
+import { isReversal, keyOf, valueOf, type Journal, type Label } from "./journal.ts";
 import type { StepAttempt, Task } from "./step.ts";
 
 /** All steps and children that the function has asked for, by name. */

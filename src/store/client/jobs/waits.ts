@@ -6,8 +6,7 @@
  */
 
 import type { NewEntry } from "../../protocol/journals.ts";
-import { dueTimeOf, givenNameOf } from "./journal.ts";
-import type { Journal, Unread } from "./journal.ts";
+import { dueTimeOf, givenNameOf, type Journal, type Unread } from "./journal.ts";
 
 export interface WaitRequest extends Pick<NewEntry, "delayMs" | "at" | "signals"> {
   readonly kind: "sleep" | "receive" | "child";

@@ -9,16 +9,14 @@ import {
   must,
   throwIfInvalid,
 } from "../../../raft/util/check-options.ts";
-import { stepNameRule } from "../../protocol/job-operations.ts";
-import type { EnqueueOperation } from "../../protocol/job-operations.ts";
+import { stepNameRule, type EnqueueOperation } from "../../protocol/job-operations.ts";
 import { childRule, MAX_SIGNAL_NAMES } from "../../protocol/journals.ts";
 import { isValidDate } from "../../protocol/plain-data.ts";
 import { dataFor, enqueueOperation, jobRules } from "../../protocol/job-arguments.ts";
 import type { AnySignals, Named, QueueDefinition } from "../../protocol/define-queue.ts";
 import type { JobOptions } from "../../protocol/job-arguments.ts";
 import type { PlainResult, Writable } from "../../protocol/plain-types.ts";
-import { delayFrom, JobAttempt, uuidOf } from "./attempt.ts";
-import type { JobHandler } from "./attempt.ts";
+import { delayFrom, JobAttempt, uuidOf, type JobHandler } from "./attempt.ts";
 import type { StepContext, StepOptions } from "./step.ts";
 import { surviving } from "./unhandled-rejections.ts";
 import type { WaitRequest } from "./waits.ts";

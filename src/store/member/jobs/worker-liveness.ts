@@ -5,15 +5,13 @@
  * that has stopped asking. Claims of earlier terms count as sent.
  */
 
-import { Wait } from "../../../raft/interfaces/waiting.ts";
-import type { Notifier } from "../../../raft/interfaces/waiting.ts";
+import { Wait, type Notifier } from "../../../raft/interfaces/waiting.ts";
 import type { LedCluster } from "../../../raft/interfaces/state-machine.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import type { AnswerOfJobs, QueryForJobs } from "../../protocol/jobs.ts";
 import { packNews } from "../../protocol/packed-claims.ts";
-import { keyOfWorker } from "../../state/jobs/records.ts";
-import type { JobRecords, Worker } from "../../state/jobs/records.ts";
+import { keyOfWorker, type JobRecords, type Worker } from "../../state/jobs/records.ts";
 
 /**
  * Time in milliseconds without a query after which a worker counts as away. A false alarm costs two commands, but does not use up a job

@@ -11,8 +11,7 @@
  */
 
 import type { Clock, Timer } from "../../../raft/interfaces/clock.ts";
-import { SLOW_MS, TURN_MS } from "./time-limit.ts";
-import type { Task, TimeLimit } from "./time-limit.ts";
+import { SLOW_MS, TURN_MS, type Task, type TimeLimit } from "./time-limit.ts";
 
 /** Time in milliseconds without a stall after which a running call frees its place, because the call may wait for a long time. */
 const PLACE_MS = 200;

@@ -1,7 +1,6 @@
 /** Counts the calls that this member runs. Only declared names have counts, so a client cannot add any. */
 
-import { callsChannel } from "../../protocol/events.ts";
-import type { CallCount } from "../../protocol/events.ts";
+import { callsChannel, type CallCount } from "../../protocol/events.ts";
 import type { Machine } from "../../protocol/define-machine.ts";
 import type { Target } from "./outcomes.ts";
 

@@ -30,8 +30,7 @@ import { ENTRIES_TABLE, ROWS_TABLE, withEntries } from "../../state/indexes.ts";
 import { versionedValueCodec } from "../../state/record-codecs.ts";
 import type { MirrorAnswer, Setup } from "../mirror-source.ts";
 import { Views } from "../views.ts";
-import { QueryRunner } from "./query-runner.ts";
-import type { Asked } from "./query-runner.ts";
+import { QueryRunner, type Asked } from "./query-runner.ts";
 import { TimeLimit } from "./time-limit.ts";
 
 /** Time in milliseconds without a query after which the copied changes are dropped. */

@@ -2,8 +2,7 @@
 
 import { rejection } from "../../../raft/errors.ts";
 import { MAX_TOUCHED_LENGTH } from "../../protocol/transactions.ts";
-import { isStoredText, lengthOf } from "../../protocol/values.ts";
-import type { StoredValue } from "../../protocol/values.ts";
+import { isStoredText, lengthOf, type StoredValue } from "../../protocol/values.ts";
 
 /** Extra characters charged for each array or object, because it needs much more memory than its JSON text. */
 const CONTAINER_LENGTH = 16;

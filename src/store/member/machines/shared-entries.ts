@@ -4,8 +4,7 @@
  */
 
 import { isNextInSession } from "../../../raft/codec/sessions.ts";
-import { atLimit } from "../../../raft/util/bounds.ts";
-import type { Bounds } from "../../../raft/util/bounds.ts";
+import { atLimit, type Bounds } from "../../../raft/util/bounds.ts";
 import { isJobOperation } from "../../protocol/job-operations.ts";
 import type { Effects } from "../../protocol/machine-calls.ts";
 

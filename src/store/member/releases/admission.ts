@@ -8,11 +8,9 @@
 import { describeIndex, isSameIndex } from "../../protocol/indexes.ts";
 import { hasRowsOf, newMigrationsIn } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
-import { indexIn } from "../../state/indexes.ts";
-import type { Index } from "../../state/indexes.ts";
+import { indexIn, type Index } from "../../state/indexes.ts";
 import { gistOf } from "../../util/findings.ts";
-import { describeFinding, missingMigration } from "./check.ts";
-import type { Finding, Report } from "./check.ts";
+import { describeFinding, missingMigration, type Finding, type Report } from "./check.ts";
 import type { Instance } from "./plan.ts";
 
 interface Situation extends ReleaseRecord {

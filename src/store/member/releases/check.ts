@@ -4,15 +4,13 @@
  */
 
 import { createHash } from "node:crypto";
-import { anyText, arrayOf, fields, natural } from "../../../raft/codec/rules.ts";
-import type { Accepted } from "../../../raft/codec/rules.ts";
+import { anyText, arrayOf, fields, natural, type Accepted } from "../../../raft/codec/rules.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import { format, oneOf, optional, trueOrFalse } from "../../../raft/util/check-options.ts";
 import { pause } from "../../../raft/util/scope.ts";
 import { identityOf, MAX_FIELD_LENGTH, prefixOf } from "../../protocol/indexes.ts";
 import type { IndexTarget } from "../../protocol/indexes.ts";
-import { tablesIn } from "../../protocol/define-machine.ts";
-import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
+import { tablesIn, type Machine, type MachineTable } from "../../protocol/define-machine.ts";
 import {
   missingIn,
   newMigrationsIn,

@@ -8,12 +8,10 @@
 import { encodeSessionCommand } from "../../../raft/codec/sessions.ts";
 import type { ClientHost, Rewriter } from "../../../raft/server/server.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
-import { encodeCommand } from "../../protocol/commands.ts";
-import type { StoreCommand } from "../../protocol/commands.ts";
+import { encodeCommand, type StoreCommand } from "../../protocol/commands.ts";
 import { describeIndex, identityOf, labelOf, prefixOf } from "../../protocol/indexes.ts";
 import type { IndexDeclaration } from "../../protocol/indexes.ts";
-import { hasRowsOf } from "../../protocol/releases.ts";
-import type { Release } from "../../protocol/releases.ts";
+import { hasRowsOf, type Release } from "../../protocol/releases.ts";
 import { indexIn } from "../../state/indexes.ts";
 import type { StoreMachine } from "../state-machine.ts";
 import type { Rollout } from "./rollout.ts";

@@ -9,12 +9,9 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { KeyChange } from "../../protocol/changes.ts";
 import { indexesOf, tablesIn } from "../../protocol/define-machine.ts";
 import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
-import { identityOf, prefixOf } from "../../protocol/indexes.ts";
-import type { IndexTarget } from "../../protocol/indexes.ts";
-import { inspectRow, passedBy } from "../../protocol/rows.ts";
-import type { Inspection } from "../../protocol/rows.ts";
-import { fromStored } from "../../protocol/values.ts";
-import type { StoredValue } from "../../protocol/values.ts";
+import { identityOf, prefixOf, type IndexTarget } from "../../protocol/indexes.ts";
+import { inspectRow, passedBy, type Inspection } from "../../protocol/rows.ts";
+import { fromStored, type StoredValue } from "../../protocol/values.ts";
 import { entriesOf } from "../../state/indexes.ts";
 import type { Releases } from "../../state/releases.ts";
 

@@ -1,7 +1,6 @@
 /** The release of this member. The member checks it against its data, announces the result to each leader, and says ready only after a leader has let it pass. */
 
-import { anyText, arrayOf, fields, natural } from "../../../raft/codec/rules.ts";
-import type { Accepted } from "../../../raft/codec/rules.ts";
+import { anyText, arrayOf, fields, natural, type Accepted } from "../../../raft/codec/rules.ts";
 import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
@@ -15,11 +14,9 @@ import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import type { GetAnswer, RangeAnswer } from "../../protocol/results.ts";
 import { endOfPrefix } from "../../protocol/values.ts";
 import type { Releases } from "../../state/releases.ts";
-import { Check, describeFinding, reportRule } from "./check.ts";
-import type { Report } from "./check.ts";
+import { Check, describeFinding, reportRule, type Report } from "./check.ts";
 import { KeptIndexes } from "./kept-indexes.ts";
-import { questionRule, readingRule } from "./samples.ts";
-import type { Question, Reading } from "./samples.ts";
+import { questionRule, readingRule, type Question, type Reading } from "./samples.ts";
 
 /** Time in milliseconds for which a member validates rows, and the minimum pause before a held one checks again. */
 const VALIDATING_MS = 5000;

@@ -3,33 +3,26 @@
  * has a vote, and hands over if its own code is not in force.
  */
 
-import { rejection } from "../../../raft/errors.ts";
-import type { RaftError } from "../../../raft/errors.ts";
+import { rejection, type RaftError } from "../../../raft/errors.ts";
 import type { ExtendedCluster, LedMember } from "../../../raft/interfaces/extension.ts";
-import { Notifier } from "../../../raft/interfaces/waiting.ts";
-import type { Wait } from "../../../raft/interfaces/waiting.ts";
+import { Notifier, type Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { attempt } from "../../protocol/error-fields.ts";
 import { isComplete, labelOf, prefixOf } from "../../protocol/indexes.ts";
-import { notYet } from "../../protocol/machine-calls.ts";
-import type { NotYet } from "../../protocol/machine-calls.ts";
+import { notYet, type NotYet } from "../../protocol/machine-calls.ts";
 import { callName, hasRowsOf, tableName } from "../../protocol/releases.ts";
 import type { AnswerOfReleases, Release, ReleaseInfo } from "../../protocol/releases.ts";
 import type { GetAnswer } from "../../protocol/results.ts";
 import { inspectRow, passedBy } from "../../protocol/rows.ts";
 import { prefixIn } from "../../protocol/values.ts";
-import { indexIn } from "../../state/indexes.ts";
-import type { Index } from "../../state/indexes.ts";
+import { indexIn, type Index } from "../../state/indexes.ts";
 import { gistOf } from "../../util/findings.ts";
 import { RESTORE_GAP } from "../jobs/warnings.ts";
 import type { StoreMachine } from "../state-machine.ts";
 import { findingsFor } from "./admission.ts";
-import { tablesOf } from "./check.ts";
-import type { Report } from "./check.ts";
-import { announcementIn } from "./own-release.ts";
-import type { Announcement, OwnRelease, Verdict } from "./own-release.ts";
-import { isExtension, splitIn, successorsIn } from "./plan.ts";
-import type { Instance } from "./plan.ts";
+import { tablesOf, type Report } from "./check.ts";
+import { announcementIn, type Announcement, type OwnRelease, type Verdict } from "./own-release.ts";
+import { isExtension, splitIn, successorsIn, type Instance } from "./plan.ts";
 import { readingOf } from "./samples.ts";
 import type { Pass } from "../../state/releases.ts";
 

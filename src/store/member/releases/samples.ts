@@ -8,15 +8,13 @@
  * neither the rows that were imported since its check, nor the branches of a union.
  */
 
-import { anyText, arrayOf, fields, natural } from "../../../raft/codec/rules.ts";
-import type { Accepted } from "../../../raft/codec/rules.ts";
+import { anyText, arrayOf, fields, natural, type Accepted } from "../../../raft/codec/rules.ts";
 import type { MachineTable } from "../../protocol/define-machine.ts";
 import { attempt } from "../../protocol/error-fields.ts";
 import { isSame } from "../../protocol/hidden-fields.ts";
 import { dataIn, isPlainObject } from "../../protocol/plain-data.ts";
 import type { SchemaNote } from "../../protocol/releases.ts";
-import { fitOf, inspectRow } from "../../protocol/rows.ts";
-import type { Inspection } from "../../protocol/rows.ts";
+import { fitOf, inspectRow, type Inspection } from "../../protocol/rows.ts";
 import { fromStored, toStored, valueToJson } from "../../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../../protocol/values.ts";
 

@@ -9,8 +9,7 @@ import { decode, encode } from "../../../raft/codec/msgpack.ts";
 import type { LogIndex } from "../../../raft/core/types.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import type { EncodedChange, KeyChange, Selection } from "../../protocol/changes.ts";
-import { RecentChanges } from "./recent-changes.ts";
-import type { Found } from "./recent-changes.ts";
+import { RecentChanges, type Found } from "./recent-changes.ts";
 
 /** The memory for keys, as a share of that for changes. */
 const KEY_SHARE = 1 / 8;

@@ -4,8 +4,7 @@
  */
 
 import { DeadlineTimer } from "../../../raft/util/scope.ts";
-import { LinkedQueue } from "../../../raft/util/linked-queue.ts";
-import type { Queued } from "../../../raft/util/linked-queue.ts";
+import { LinkedQueue, type Queued } from "../../../raft/util/linked-queue.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import { Wait } from "../../../raft/interfaces/waiting.ts";
 import { answerWith, MAX_ANSWER_BYTES } from "../../protocol/changes.ts";

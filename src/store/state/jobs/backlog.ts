@@ -2,8 +2,7 @@
 
 import type { StateTable, Tables } from "../../../raft/interfaces/tables.ts";
 import type { Budget } from "../budget.ts";
-import { appendTo, removeFrom } from "../linked-records.ts";
-import type { Relink } from "../linked-records.ts";
+import { appendTo, removeFrom, type Relink } from "../linked-records.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { DelayedJobs } from "./delayed.ts";
 import { ReadyJobs } from "./ready.ts";

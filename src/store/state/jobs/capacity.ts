@@ -6,8 +6,7 @@ import { FULL } from "../../protocol/results.ts";
 import type { Deadlines } from "../deadlines.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import { ReadyJobs } from "./ready.ts";
-import { backlogOf, capacityOf, keyOfJob } from "./records.ts";
-import type { JobRecords, Queue } from "./records.ts";
+import { backlogOf, capacityOf, keyOfJob, type JobRecords, type Queue } from "./records.ts";
 
 type Changes = Pick<StoreCommand<"configure-queue">, keyof QueueCapacity>;
 

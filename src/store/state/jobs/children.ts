@@ -6,8 +6,7 @@
 import { atLimit } from "../../../raft/util/bounds.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import type { Steps } from "../../../raft/util/promises.ts";
-import { fullQueueText } from "../../protocol/job-operations.ts";
-import type { EnqueueOperation } from "../../protocol/job-operations.ts";
+import { fullQueueText, type EnqueueOperation } from "../../protocol/job-operations.ts";
 import { recordedError } from "../../protocol/journals.ts";
 import type { JournalEntry, NewEntry, ParentLink } from "../../protocol/journals.ts";
 import type { Moment } from "../moment.ts";
@@ -17,8 +16,7 @@ import type { DeadLetters } from "./dead-letters.ts";
 import type { Ending } from "./finished.ts";
 import type { Intake } from "./enqueue.ts";
 import type { Journals } from "./journals.ts";
-import { keyOfJob } from "./records.ts";
-import type { Job, JobRecords } from "./records.ts";
+import { keyOfJob, type Job, type JobRecords } from "./records.ts";
 
 /** The parts of `Jobs` that children use. */
 interface Context {

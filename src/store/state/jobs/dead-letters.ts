@@ -6,8 +6,7 @@ import type { StoredDeadLetter, QueryForJobs } from "../../protocol/jobs.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Capacities } from "./capacity.ts";
-import { contentOf, keyOfJob } from "./records.ts";
-import type { Job, Queue } from "./records.ts";
+import { contentOf, keyOfJob, type Job, type Queue } from "./records.ts";
 import { lengthOfFailures } from "./failures.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 

@@ -9,12 +9,10 @@ import type { StateTable } from "../../../raft/interfaces/tables.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import type { JobPriority } from "../../protocol/job-operations.ts";
 import type { Times } from "../budget.ts";
-import { Deadlines } from "../deadlines.ts";
-import type { Deadline } from "../deadlines.ts";
+import { Deadlines, type Deadline } from "../deadlines.ts";
 import { keyOnlyCodec, plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
-import { keyOfJob } from "./records.ts";
-import type { Job } from "./records.ts";
+import { keyOfJob, type Job } from "./records.ts";
 
 /** Numbers are padded with zeros to this many digits, which is enough for every safe integer. */
 const ORDER_DIGITS = 16;

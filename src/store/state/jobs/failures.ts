@@ -1,7 +1,6 @@
 /** The last failed attempts of a job. */
 
-import { MAX_FAILURES } from "../../protocol/jobs.ts";
-import type { JobStatus } from "../../protocol/jobs.ts";
+import { MAX_FAILURES, type JobStatus } from "../../protocol/jobs.ts";
 import type { Job } from "./records.ts";
 
 /** Notes that the present attempt has failed, at a cluster time. Only the last failure keeps its stack. */

@@ -20,8 +20,7 @@ import type { Releases } from "../releases.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { Backlog } from "./backlog.ts";
 import { hasJobs } from "./ready.ts";
-import { keyOfJob, SWEEP } from "./records.ts";
-import type { JobRecords, Parking, Queue } from "./records.ts";
+import { keyOfJob, SWEEP, type JobRecords, type Parking, type Queue } from "./records.ts";
 import type { WakeUps } from "./wake-ups.ts";
 import type { ReleasedJob, Workers } from "./workers.ts";
 

@@ -11,10 +11,8 @@ import type { Steps } from "../../../raft/util/promises.ts";
 import type { Agenda } from "../agenda.ts";
 import type { Deadlines } from "../deadlines.ts";
 import type { Backlog } from "./backlog.ts";
-import { SUSPECT_FROM } from "./records.ts";
-import type { Hold, Job, JobRecords, Queue } from "./records.ts";
-import { isAvailable } from "./workers.ts";
-import type { Workers } from "./workers.ts";
+import { SUSPECT_FROM, type Hold, type Job, type JobRecords, type Queue } from "./records.ts";
+import { isAvailable, type Workers } from "./workers.ts";
 
 /**
  * Maximum time in milliseconds to wait for the other jobs of a held process, and then again for the suspect. The time doubles with each

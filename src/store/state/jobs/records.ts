@@ -17,8 +17,7 @@ import type { JobState } from "../../protocol/results.ts";
 import type { LinkedList, Links } from "../linked-records.ts";
 import { lengthOfAll, plainCodec } from "../record-codecs.ts";
 import type { Drafts, UndoableTables } from "../undoable-tables.ts";
-import { newPace } from "./retries-and-rates.ts";
-import type { Pace } from "./retries-and-rates.ts";
+import { newPace, type Pace } from "./retries-and-rates.ts";
 import type { JobWaits, JournalHead, ParentLink } from "../../protocol/journals.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 

@@ -7,8 +7,7 @@ import { NOT_FOUND, OK } from "../../protocol/results.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import { lengthOfJob, PART_LENGTH } from "./dead-letters.ts";
-import { backlogOf, keyOfJob } from "./records.ts";
-import type { JobRecords } from "./records.ts";
+import { backlogOf, keyOfJob, type JobRecords } from "./records.ts";
 import { hasStarted } from "../../protocol/journals.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 

@@ -15,10 +15,9 @@ import {
   integerOption,
   itemsOf,
   textOption,
+  type ClientFlags,
 } from "../arguments.ts";
-import type { ClientFlags } from "../arguments.ts";
-import { saveFolders, saveState, STANDARD, withBackup } from "../backups.ts";
-import type { Saved } from "../backups.ts";
+import { saveFolders, saveState, STANDARD, withBackup, type Saved } from "../backups.ts";
 import { UsageError } from "../failures.ts";
 import { counted, print, printError } from "../terminal.ts";
 import { rm } from "../../../raft/util/folders.ts";

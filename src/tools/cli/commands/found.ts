@@ -3,10 +3,8 @@
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
-import { Option } from "commander";
-import type { Command } from "commander";
-import { MemberClient, TcpClientLink } from "../../../raft/client/index.ts";
-import type { CapturedState } from "../../../raft/client/index.ts";
+import { Option, type Command } from "commander";
+import { MemberClient, TcpClientLink, type CapturedState } from "../../../raft/client/index.ts";
 import { isRaftError, RaftError, storageFailure } from "../../../raft/errors.ts";
 import { fileStorage, systemClock } from "../../../raft/index.ts";
 import { identifier, throwIfInvalid } from "../../../raft/util/check-options.ts";
@@ -31,8 +29,8 @@ import {
   DEFAULT_BASE_PORT,
   fileFrom,
   textOption,
+  type ClientFlags,
 } from "../arguments.ts";
-import type { ClientFlags } from "../arguments.ts";
 import { withBackup, withProgress } from "../backups.ts";
 import { UsageError } from "../failures.ts";
 import { counted, print, printError, tableWithHeadings, withSignsOfLife } from "../terminal.ts";

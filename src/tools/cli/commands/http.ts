@@ -19,8 +19,8 @@ import {
   integerOption,
   itemsOf,
   textOption,
+  type ClientSettings,
 } from "../arguments.ts";
-import type { ClientSettings } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
 import { abortOn, print, printLog } from "../terminal.ts";
 import { onReload, RELOAD } from "../../../raft/util/platform.ts";

@@ -3,15 +3,21 @@
 import type { Command } from "commander";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
-import { connect, valueToJson } from "../../../index.ts";
-import type { ListJobsOptions, Client, JobInfo, QueueInfo } from "../../../index.ts";
-import type { StepInfo, PlainValue } from "../../../index.ts";
+import {
+  connect,
+  valueToJson,
+  type ListJobsOptions,
+  type Client,
+  type JobInfo,
+  type QueueInfo,
+  type StepInfo,
+  type PlainValue,
+} from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { resumeJobs } from "../../admin/index.ts";
 import { asClient, dataFrom } from "../arguments.ts";
-import { call } from "../call.ts";
-import type { Answer } from "../call.ts";
+import { call, type Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
 import { addUpkeep } from "./jobs-upkeep.ts";
 import { counted, durationOf, printError, tableWithHeadings } from "../terminal.ts";

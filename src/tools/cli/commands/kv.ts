@@ -13,8 +13,7 @@ import type {
 } from "../../../index.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { asClient, dataFrom, integerOption } from "../arguments.ts";
-import { call } from "../call.ts";
-import type { Answer } from "../call.ts";
+import { call, type Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
 import { abortOn, print, tabbed } from "../terminal.ts";
 

@@ -1,13 +1,11 @@
 /** `quorate locks`: lists the holders of locks and the waiting processes, and takes a lock away from its holder. */
 
 import type { Command } from "commander";
-import { connect } from "../../../index.ts";
-import type { Client, LockInfo } from "../../../index.ts";
+import { connect, type Client, type LockInfo } from "../../../index.ts";
 import { holderOf } from "../../../store/util/holders.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { asClient } from "../arguments.ts";
-import { call } from "../call.ts";
-import type { Answer } from "../call.ts";
+import { call, type Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
 

@@ -1,19 +1,15 @@
 /** `quorate members`: lists the members of a cluster and changes them. */
 
 import type { Command } from "commander";
-import { RaftClient } from "../../../raft/client/index.ts";
-import type { RemoteStatus } from "../../../raft/client/index.ts";
+import { RaftClient, type RemoteStatus } from "../../../raft/client/index.ts";
 import type { RaftError } from "../../../raft/errors.ts";
 import type { MemberChange, MembersChanged, MemberStatus } from "../../../index.ts";
 import { addressFrom } from "../../../raft/util/address.ts";
-import { asClient, clientSettings } from "../arguments.ts";
-import type { ClientFlags, ClientSettings } from "../arguments.ts";
-import { call } from "../call.ts";
-import type { Answer } from "../call.ts";
+import { asClient, clientSettings, type ClientFlags, type ClientSettings } from "../arguments.ts";
+import { call, type Answer } from "../call.ts";
 import { describeFailure, UsageError } from "../failures.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
-import { askEndpoints, askMember, clockErrorOf } from "./status.ts";
-import type { Report } from "./status.ts";
+import { askEndpoints, askMember, clockErrorOf, type Report } from "./status.ts";
 import { isQuarantined, remarksOnCheck } from "./verify.ts";
 
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */

@@ -4,16 +4,14 @@ import { resolve } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import type { Command } from "commander";
-import { connect } from "../../../index.ts";
-import type { Client, ReleaseInfo } from "../../../index.ts";
+import { connect, type Client, type ReleaseInfo } from "../../../index.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { loadMachines } from "../../../store/embed/member.ts";
 import { gistOf } from "../../../store/util/findings.ts";
 import { checkRelease, describeRollout, steerRelease } from "../../admin/index.ts";
 import { asClient } from "../arguments.ts";
 import { withBackup } from "../backups.ts";
-import { call } from "../call.ts";
-import type { Answer } from "../call.ts";
+import { call, type Answer } from "../call.ts";
 import { Exit, UsageError } from "../failures.ts";
 import { print, tableWithHeadings } from "../terminal.ts";
 

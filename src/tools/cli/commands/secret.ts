@@ -1,7 +1,6 @@
 /** `quorate secret` and `quorate token`: create credentials. Neither needs a running cluster. */
 
-import { Option } from "commander";
-import type { Command } from "commander";
+import { Option, type Command } from "commander";
 import { createSecret, createToken } from "../../../raft/index.ts";
 import { withEnvironment } from "../../../raft/util/environment.ts";
 import { contentOf, secretFileOption } from "../arguments.ts";

@@ -7,10 +7,9 @@ import { promisify } from "node:util";
 import type { Command } from "commander";
 import { MemberClient, TcpClientLink } from "../../../raft/client/index.ts";
 import type { MemberStatus, RemoteStatus } from "../../../raft/client/index.ts";
-import { isRaftError, storageFailure } from "../../../raft/errors.ts";
-import type { RaftError } from "../../../raft/errors.ts";
+import { isRaftError, storageFailure, type RaftError } from "../../../raft/errors.ts";
 import { connect, STORE_NAME } from "../../../index.ts";
-import type { TwoPhaseInfo } from "../../../integrations/index.ts";
+import { listTwoPhase, type TwoPhaseInfo } from "../../../integrations/index.ts";
 import type { Credentials } from "../../../raft/index.ts";
 import { PRIVATE_FILE } from "../../../raft/util/folders.ts";
 import { formatAddress, parseAddress } from "../../../raft/util/address.ts";
@@ -29,7 +28,6 @@ import type { ClientFlags, ClientSettings } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
 import { durationOf, print, printError, styled, table } from "../terminal.ts";
 import { isQuarantined, remarksOnCheck } from "./verify.ts";
-import { listTwoPhase } from "../../../integrations/index.ts";
 
 /**
  * The status that an endpoint has returned, or the error. For a member that was not given as an endpoint, `endpoint` is its own address.

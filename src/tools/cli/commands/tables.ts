@@ -1,13 +1,11 @@
 /** `quorate tables`: lists the tables, indexes and queues with their sizes. */
 
 import type { Command } from "commander";
-import { connect } from "../../../index.ts";
-import type { Client } from "../../../index.ts";
+import { connect, type Client } from "../../../index.ts";
 import { sizeOf } from "../../../raft/util/check-options.ts";
 import { listSizes } from "../../dashboard/usage.ts";
 import { asClient } from "../arguments.ts";
-import { call } from "../call.ts";
-import type { Answer } from "../call.ts";
+import { call, type Answer } from "../call.ts";
 import { tableWithHeadings } from "../terminal.ts";
 
 export function tables(command: Command): void {

@@ -1,15 +1,11 @@
 /** `quorate two-phase`: lists the transactions across databases that are decided, but not finished. */
 
 import type { Command } from "commander";
-import { connect } from "../../../index.ts";
-import type { TwoPhaseInfo } from "../../../integrations/index.ts";
-import { asClient } from "../arguments.ts";
-import type { ClientFlags } from "../arguments.ts";
-import { call } from "../call.ts";
-import type { Answer } from "../call.ts";
+import { connect, type Client } from "../../../index.ts";
+import { listTwoPhase, type TwoPhaseInfo } from "../../../integrations/index.ts";
+import { asClient, type ClientFlags } from "../arguments.ts";
+import { call, type Answer } from "../call.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
-import { listTwoPhase } from "../../../integrations/index.ts";
-import type { Client } from "../../../index.ts";
 
 export function twoPhase(command: Command): void {
   asClient(command)

@@ -3,10 +3,8 @@
 import type { Command } from "commander";
 import { MemberClient, RaftClient, TcpClientLink } from "../../../raft/client/index.ts";
 import type { MemberVerdict, Repaired, Verification } from "../../../raft/client/index.ts";
-import { asClient, clientSettings, itemsOf, textOption } from "../arguments.ts";
-import type { ClientFlags } from "../arguments.ts";
-import { call } from "../call.ts";
-import type { Answer } from "../call.ts";
+import { asClient, clientSettings, itemsOf, textOption, type ClientFlags } from "../arguments.ts";
+import { call, type Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
 import {
   durationOf,

@@ -4,9 +4,8 @@ import { setTimeout as delay } from "node:timers/promises";
 import type { Control, CounterState, MemberAction, Demo } from "../../dashboard/state.ts";
 import { isRaftError } from "../../../raft/errors.ts";
 import { systemClock } from "../../../raft/index.ts";
-import { connect, defineQueue, workflow } from "../../../index.ts";
+import { connect, defineQueue, workflow, type Client } from "../../../index.ts";
 import type { LocalCluster } from "./cluster.ts";
-import type { Client } from "../../../index.ts";
 import { CAN_PAUSE } from "../../../raft/util/platform.ts";
 
 /** The actions that are possible in each state, and the state after them. */

@@ -6,8 +6,23 @@ import type { Job, JobLine, Queue } from "../api.ts";
 import { settings } from "./connection.tsx";
 import { count } from "./format.ts";
 import { COUNTED, hindrancesOf, interval } from "./lists.tsx";
-import { Action, brief, capital, LinkedRow, linkWith, List, Panel, plural } from "./parts.tsx";
-import { Problem, route, Search, Time, useAnswer, usePages, visible } from "./parts.tsx";
+import {
+  Action,
+  brief,
+  capital,
+  LinkedRow,
+  linkWith,
+  List,
+  Panel,
+  plural,
+  Problem,
+  route,
+  Search,
+  Time,
+  useAnswer,
+  usePages,
+  visible,
+} from "./parts.tsx";
 import { JobLink, TimeLine } from "./steps.tsx";
 import { editable, Editor, Value } from "./value.tsx";
 

@@ -3,8 +3,19 @@
 import type { Queue, Schedule } from "../api.ts";
 import { settings } from "./connection.tsx";
 import { count } from "./format.ts";
-import { Action, brief, capital, LinkedRow, linkTo, List, plural } from "./parts.tsx";
-import { route, Search, Time, usePages } from "./parts.tsx";
+import {
+  Action,
+  brief,
+  capital,
+  LinkedRow,
+  linkTo,
+  List,
+  plural,
+  route,
+  Search,
+  Time,
+  usePages,
+} from "./parts.tsx";
 
 export const COUNTED = ["waiting", "delayed", "running", "parked", "dead"] as const;
 

@@ -2,10 +2,8 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
-import { PAGE_SIZE } from "../api.ts";
-import type { Answers, Change, Page, View } from "../api.ts";
-import { ask, change, queryOf, repeat, settings, textOf } from "./connection.tsx";
-import type { Fields } from "./connection.tsx";
+import { PAGE_SIZE, type Answers, type Change, type Page, type View } from "../api.ts";
+import { ask, change, queryOf, repeat, settings, textOf, type Fields } from "./connection.tsx";
 import { count, duration } from "./format.ts";
 
 /** Interval at which a list is read. */

@@ -1,7 +1,6 @@
 /** The steps of a workflow on a time line. */
 
-import { SHOWN_STEPS } from "../api.ts";
-import type { Job, JobAddress, Step } from "../api.ts";
+import { SHOWN_STEPS, type Job, type JobAddress, type Step } from "../api.ts";
 import { count, duration } from "./format.ts";
 import { brief, linkTo, plural, Time, visible } from "./parts.tsx";
 

@@ -1,8 +1,7 @@
 /** One sentence about the cluster, which an operator reads first. */
 
 import { useLayoutEffect } from "preact/hooks";
-import { leaderOf } from "../state.ts";
-import type { DashboardState, Member, StateCheck } from "../state.ts";
+import { leaderOf, type DashboardState, type Member, type StateCheck } from "../state.ts";
 import { list } from "./format.ts";
 import { isDiskAlmostFull } from "./members.tsx";
 

@@ -14,8 +14,14 @@ import {
   List,
   Panel,
   plural,
+  Problem,
+  route,
+  Search,
+  Time,
+  useAnswer,
+  usePages,
+  visible,
 } from "./parts.tsx";
-import { Problem, route, Search, Time, useAnswer, usePages, visible } from "./parts.tsx";
 import { editable, Editor, Value } from "./value.tsx";
 
 /** Interval at which the table names are refreshed. It is long because finding the names takes many reads. */

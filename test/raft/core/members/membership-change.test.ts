@@ -3,8 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { isRemoved } from "../../../../src/raft/core/membership.ts";
 import type { ChangeAnswer } from "../../../../src/raft/core/ready.ts";
-import { cancel, change, changeOf, inForce, steps } from "../support/change.ts";
-import type { Letters } from "../support/change.ts";
+import { cancel, change, changeOf, inForce, steps, type Letters } from "../support/change.ts";
 import { Network } from "../support/network.ts";
 import { from } from "../support/say.ts";
 import { ELECTION_MS, HEARTBEAT_MS, Server } from "../support/server.ts";

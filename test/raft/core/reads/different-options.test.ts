@@ -5,8 +5,7 @@ import { hasLeaderLease } from "../../../../src/raft/core/lease.ts";
 import type { RaftOptions } from "../../../../src/raft/core/options.ts";
 import { Network } from "../support/network.ts";
 import { from } from "../support/say.ts";
-import { ELECTION_MS, HEARTBEAT_MS } from "../support/server.ts";
-import type { Server } from "../support/server.ts";
+import { ELECTION_MS, HEARTBEAT_MS, type Server } from "../support/server.ts";
 import { follower } from "../support/story.ts";
 
 type Options = Partial<RaftOptions>;

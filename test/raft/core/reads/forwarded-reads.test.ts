@@ -6,10 +6,9 @@ import { termToConfirm, confirmedIndex } from "../../../../src/raft/core/read-in
 import type { RaftState } from "../../../../src/raft/core/state.ts";
 import { Network } from "../support/network.ts";
 import { from } from "../support/say.ts";
-import { ELECTION_MS, HEARTBEAT_MS, Server } from "../support/server.ts";
+import { ELECTION_MS, HEARTBEAT_MS, Server, type Setup } from "../support/server.ts";
 import { follower, leader, leaderInAgreement } from "../support/story.ts";
 import { configuration } from "../support/world.ts";
-import type { Setup } from "../support/server.ts";
 
 /** Returns the last request for a read index that `server` has sent. */
 function request(server: Server): ReadIndex {

@@ -5,8 +5,7 @@ import type { RaftState } from "../../../../src/raft/core/state.ts";
 import { change, inForce } from "../support/change.ts";
 import { Network } from "../support/network.ts";
 import { from } from "../support/say.ts";
-import { ELECTION_MS, HEARTBEAT_MS, Server } from "../support/server.ts";
-import type { Setup } from "../support/server.ts";
+import { ELECTION_MS, HEARTBEAT_MS, Server, type Setup } from "../support/server.ts";
 import { follower, leaderInAgreement } from "../support/story.ts";
 import { configuration } from "../support/world.ts";
 

@@ -2,11 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import { cancel, change, inForce } from "../support/change.ts";
-import { Network } from "../support/network.ts";
-import type { NetworkSetup } from "../support/network.ts";
+import { Network, type NetworkSetup } from "../support/network.ts";
 import { from } from "../support/say.ts";
-import { ELECTION_MS, HEARTBEAT_MS } from "../support/server.ts";
-import type { Server } from "../support/server.ts";
+import { ELECTION_MS, HEARTBEAT_MS, type Server } from "../support/server.ts";
 
 const PROMISE_MS = 0.4 * ELECTION_MS;
 

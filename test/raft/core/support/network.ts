@@ -3,8 +3,7 @@
 import type { Message } from "../../../../src/raft/core/message.ts";
 import type { RaftOptions } from "../../../../src/raft/core/options.ts";
 import { must } from "../../../../sim/tools/model-checker/disk.ts";
-import { Server } from "./server.ts";
-import type { Setup, SnapshotStore } from "./server.ts";
+import { Server, type Setup, type SnapshotStore } from "./server.ts";
 
 export interface NetworkSetup {
   /** One letter per voter; `abc` by default. */

@@ -3,8 +3,7 @@
 import { majority } from "../../../../src/raft/core/quorum.ts";
 import { must } from "../../../../sim/tools/model-checker/disk.ts";
 import { from } from "./say.ts";
-import { Server } from "./server.ts";
-import type { Setup } from "./server.ts";
+import { Server, type Setup } from "./server.ts";
 
 /** Returns a candidate that has sent its vote requests and received no votes. */
 export function candidate(setup: Setup = {}): Server {

@@ -4,8 +4,7 @@ import { expect, test } from "vitest";
 import type { RaftError } from "../../../../src/raft/errors.ts";
 import type { MemberChange } from "../../../../src/raft/interfaces/members.ts";
 import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { JournalNode, JournalOptions } from "../../../support/cluster.ts";
+import { Cluster, type JournalNode, type JournalOptions } from "../../../support/cluster.ts";
 import {
   change,
   join,

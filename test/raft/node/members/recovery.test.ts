@@ -5,16 +5,14 @@ import type { Configuration, EntryId, LogIndex, Term } from "../../../../src/raf
 import { emptySnapshot } from "../../../../src/raft/core/log.ts";
 import { NodeCall } from "../../../../src/raft/node/call.ts";
 import { foundFrom } from "../../../../src/raft/parts/first-snapshot.ts";
-import { backupOfStorage, mostRecent } from "../../../../src/raft/node/survivors.ts";
-import type { Survivor } from "../../../../src/raft/node/survivors.ts";
+import { backupOfStorage, mostRecent, type Survivor } from "../../../../src/raft/node/survivors.ts";
 import { MemoryDisk, memoryStorage } from "../../../../src/raft/storage/memory.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import type { SessionCommand, SessionResult } from "../../../../src/raft/codec/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { Cluster } from "../../../support/cluster.ts";
-import { DurableJournal } from "../../../support/durable-journal.ts";
-import type { StateDisk } from "../../../support/durable-journal.ts";
+import { DurableJournal, type StateDisk } from "../../../support/durable-journal.ts";
 import { Journal } from "../../../support/journal.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { membersNamed } from "../support/members.ts";

@@ -5,8 +5,7 @@ import type { Tables } from "../../../../src/raft/interfaces/tables.ts";
 import type { Verification } from "../../../../src/raft/interfaces/verification.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { ClusterOptions, JournalOptions } from "../../../support/cluster.ts";
+import { Cluster, type ClusterOptions, type JournalOptions } from "../../../support/cluster.ts";
 import { numberCodec, TestDisk } from "../../tables/support.ts";
 
 interface LedgerOptions extends Omit<ClusterOptions, "node"> {

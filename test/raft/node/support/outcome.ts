@@ -1,8 +1,7 @@
 /** Helpers for the outcomes of calls and for the messages between nodes. */
 
 import { nameOf } from "../../../../src/raft/core/founding.ts";
-import { isRaftError } from "../../../../src/raft/errors.ts";
-import type { RaftError } from "../../../../src/raft/errors.ts";
+import { isRaftError, type RaftError } from "../../../../src/raft/errors.ts";
 import type { PeerMessage } from "../../../../src/raft/interfaces/transport.ts";
 import type { DeliveryPolicy } from "../../../../src/raft/transport/memory.ts";
 

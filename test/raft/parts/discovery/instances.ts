@@ -1,8 +1,7 @@
 /** Instances with the option `discover` in virtual time, each named by a letter. A list of addresses stands for the name server. */
 
 import type { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { ClusterOptions, JournalOptions } from "../../../support/cluster.ts";
+import { Cluster, type ClusterOptions, type JournalOptions } from "../../../support/cluster.ts";
 
 export let cluster: Cluster;
 /** The address of each instance that the name server lists. */

@@ -2,8 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { pause } from "../../../../src/raft/util/scope.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { JournalOptions } from "../../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../../support/cluster.ts";
 import type { ExtendedMachine } from "../../../../src/raft/interfaces/extension.ts";
 
 type Code = (amount: number) => number;

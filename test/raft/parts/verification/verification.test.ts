@@ -10,8 +10,7 @@ import { jsonState } from "../../../../src/raft/json/json-state.ts";
 import type { ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { Metrics } from "../../../../src/store/metrics/index.ts";
 import { Cluster } from "../../../support/cluster.ts";
-import { Ledgers, resultsOf } from "../../node/support/ledger.ts";
-import type { Ledger } from "../../node/support/ledger.ts";
+import { Ledgers, resultsOf, type Ledger } from "../../node/support/ledger.ts";
 import { change, join } from "../../node/support/members.ts";
 
 const ALL_EQUAL = { n1: "equal", n2: "equal", n3: "equal" };

@@ -3,8 +3,7 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { BatchReport } from "../../../../sim/simulator/batch/batch-report.ts";
-import { GUARANTEES, STATES } from "../../../../sim/simulator/engine/recorder.ts";
-import type { Counts } from "../../../../sim/simulator/engine/recorder.ts";
+import { GUARANTEES, STATES, type Counts } from "../../../../sim/simulator/engine/recorder.ts";
 import type { Profile } from "../../../../sim/simulator/schedule/schedule.ts";
 import { COUNTED_LIMITS } from "../../../../sim/simulator/schedule/limits.ts";
 

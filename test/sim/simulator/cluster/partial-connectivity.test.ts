@@ -7,9 +7,8 @@
 
 import { runSchedule } from "../../../../sim/simulator/store/run.ts";
 import { expect, test } from "vitest";
-import { isCall } from "../../../../sim/simulator/schedule/schedule.ts";
+import { isCall, type Fault, type Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import { generate } from "../../../../sim/simulator/profiles/generate.ts";
-import type { Fault, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";
 
 const CUT_AT_MS = 2000;

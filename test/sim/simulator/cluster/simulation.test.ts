@@ -5,8 +5,7 @@ import { runProfile } from "../../../../sim/simulator/profiles/run.ts";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { SimTransport } from "../../../../sim/simulator/network/network.ts";
 import { generate } from "../../../../sim/simulator/profiles/generate.ts";
-import { PROFILES } from "../../../../sim/simulator/schedule/schedule.ts";
-import type { Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
+import { PROFILES, type Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";
 
 const SHORT = { durationMs: 1500 };

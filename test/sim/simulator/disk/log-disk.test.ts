@@ -12,8 +12,7 @@ import { DAMAGE_KINDS } from "../../../../sim/simulator/schedule/action.ts";
 import { commands, hard, identity, snapshotAt, write } from "../../../raft/storage/support.ts";
 import { FaultyDisk } from "../../../support/faulty-disk.ts";
 import { seededRandom } from "../../../support/random.ts";
-import { begin, crash, done, MODEL, rig } from "../../support/disk-rig.ts";
-import type { Life, Rig } from "../../support/disk-rig.ts";
+import { begin, crash, done, MODEL, rig, type Life, type Rig } from "../../support/disk-rig.ts";
 
 const always = (): boolean => true;
 

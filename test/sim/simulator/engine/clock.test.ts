@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import { Oscillator, SimClock } from "../../../../sim/simulator/engine/clock.ts";
 import { Rng } from "../../../../sim/simulator/util/random.ts";
-import { Scheduler } from "../../../../sim/simulator/engine/scheduler.ts";
-import type { Actor } from "../../../../sim/simulator/engine/scheduler.ts";
+import { Scheduler, type Actor } from "../../../../sim/simulator/engine/scheduler.ts";
 
 function rig(offsetUs = 0, driftPpm = 0) {
   const scheduler = new Scheduler({

@@ -7,8 +7,7 @@ import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import type { Connection, TransportHandler } from "../../../../src/raft/interfaces/transport.ts";
 import { ClientNetwork, SimClientLink } from "../../../../sim/simulator/network/client-link.ts";
 import { SimNetwork, SimTransport } from "../../../../sim/simulator/network/network.ts";
-import { Scheduler } from "../../../../sim/simulator/engine/scheduler.ts";
-import type { Actor } from "../../../../sim/simulator/engine/scheduler.ts";
+import { Scheduler, type Actor } from "../../../../sim/simulator/engine/scheduler.ts";
 
 const MODEL = {
   mode: "datagram",

@@ -1,6 +1,6 @@
 /** Tests of the simulated network between nodes. */
 
-import { addressOf, idOf } from "../../../../sim/simulator/schedule/schedule.ts";
+import { addressOf, idOf, type NetworkModel } from "../../../../sim/simulator/schedule/schedule.ts";
 import { describe, expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
@@ -11,9 +11,7 @@ import type {
 } from "../../../../src/raft/interfaces/transport.ts";
 import { encodeMessage } from "../../../../src/raft/transport/messages.ts";
 import { SimNetwork, SimTransport } from "../../../../sim/simulator/network/network.ts";
-import type { NetworkModel } from "../../../../sim/simulator/schedule/schedule.ts";
-import { Scheduler } from "../../../../sim/simulator/engine/scheduler.ts";
-import type { Actor } from "../../../../sim/simulator/engine/scheduler.ts";
+import { Scheduler, type Actor } from "../../../../sim/simulator/engine/scheduler.ts";
 
 const MODEL: NetworkModel = {
   mode: "datagram",

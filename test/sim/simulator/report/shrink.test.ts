@@ -8,8 +8,7 @@ import {
   windowOf,
 } from "../../../../sim/simulator/schedule/schedule-edits.ts";
 import type { Fault, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
-import { shrink } from "../../../../sim/simulator/report/shrink.ts";
-import type { Shrunk } from "../../../../sim/simulator/report/shrink.ts";
+import { shrink, type Shrunk } from "../../../../sim/simulator/report/shrink.ts";
 import type { Violation } from "../../../../sim/simulator/engine/trace.ts";
 
 /** A clock that advances by 1 each time it is read. */

@@ -32,8 +32,7 @@ import {
   checkConfigurationInForce,
 } from "../../../../sim/simulator/safety/configuration.ts";
 import { checkCandidate, checkVotesSoFar } from "../../../../sim/simulator/safety/election.ts";
-import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
-import type { NodeView } from "../../../../sim/simulator/safety/ghost.ts";
+import { Ghost, type NodeView } from "../../../../sim/simulator/safety/ghost.ts";
 import { checkWritten } from "../../../../sim/simulator/safety/log-checks.ts";
 import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
 import { MessageChecks } from "../../../../sim/simulator/safety/messages.ts";

@@ -10,10 +10,8 @@ import { problemOf } from "../../../../sim/simulator/store/checks/schedule-check
 import { counterOf, orderOf, QUEUE } from "../../../../sim/simulator/store/features/jobs/queue.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
-import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
-import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
-import type { QueueSettings } from "../../../../src/store/protocol/jobs.ts";
+import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import { DEFAULT_SETTINGS, type QueueSettings } from "../../../../src/store/protocol/jobs.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { markOf } from "../../../../sim/simulator/store/features/jobs/tally.ts";
 

@@ -7,13 +7,12 @@ import {
   cellWith,
   LEDGER_QUEUE,
   RECEIPT_KEYS,
+  type Run,
 } from "../../../../sim/simulator/store/features/ledger/machine.ts";
-import type { Run } from "../../../../sim/simulator/store/features/ledger/machine.ts";
 import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
 import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
-import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";

@@ -4,11 +4,9 @@ import { beforeEach, expect, test } from "vitest";
 import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
-import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { StoreChecks } from "../../../../sim/simulator/store/checks/checks.ts";
-import { says } from "../../../../sim/simulator/store/clients/process.ts";
-import type { StepCheck } from "../../../../sim/simulator/store/clients/process.ts";
+import { says, type StepCheck } from "../../../../sim/simulator/store/clients/process.ts";
 import {
   hasReleased,
   holds,

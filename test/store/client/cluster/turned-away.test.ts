@@ -2,8 +2,7 @@
 
 import { once } from "node:events";
 import { createServer } from "node:http";
-import { createServer as createSocketServer } from "node:net";
-import type { AddressInfo, Server } from "node:net";
+import { createServer as createSocketServer, type AddressInfo, type Server } from "node:net";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import type { RaftError } from "../../../../src/raft/errors.ts";
 import { RaftNode } from "../../../../src/raft/index.ts";

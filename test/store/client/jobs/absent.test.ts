@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import type { Wait } from "../../../../src/raft/interfaces/waiting.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
-import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { TestClient } from "../../support/fake-members.ts";
 import { QueueStore } from "../../support/queue-store.ts";
 import { abortOf, WorkerWorld } from "../../support/workers.ts";

@@ -6,8 +6,7 @@ import { defineQueue, workflow } from "../../../../src/index.ts";
 import type { Flow, JobHandler, Queue } from "../../../../src/index.ts";
 import { codeOf } from "../../../../src/raft/errors.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
-import { testCluster } from "../../../../src/store/testing/index.ts";
-import type { TestCluster } from "../../../../src/store/testing/index.ts";
+import { testCluster, type TestCluster } from "../../../../src/store/testing/index.ts";
 import { abortOf } from "../../support/workers.ts";
 
 const ONCE = { maxAttempts: 1 };

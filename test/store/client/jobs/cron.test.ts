@@ -7,8 +7,7 @@ import type { CronJob, CronOptions } from "../../../../src/store/client/jobs/cro
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { World } from "../../support/world.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { JournalOptions } from "../../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../../support/cluster.ts";
 
 const MINUTE = 60_000;
 const EVERY_MINUTE = "* * * * *";

@@ -1,8 +1,7 @@
 /** Tests jobs that end together with the command of a machine. */
 
 import { expect, test } from "vitest";
-import { defineMachine, table } from "../../../../src/index.ts";
-import type { JobWrites, Client } from "../../../../src/index.ts";
+import { defineMachine, table, type JobWrites, type Client } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
 let runs = 0;

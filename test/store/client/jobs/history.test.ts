@@ -3,8 +3,7 @@
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import { workflow } from "../../../../src/index.ts";
 import type { Flow, Queue, ListJobsOptions, StepContext } from "../../../../src/index.ts";
-import { testCluster } from "../../../../src/store/testing/index.ts";
-import type { TestCluster } from "../../../../src/store/testing/index.ts";
+import { testCluster, type TestCluster } from "../../../../src/store/testing/index.ts";
 
 const HOUR_MS = 3_600_000;
 

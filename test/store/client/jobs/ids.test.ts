@@ -1,8 +1,7 @@
 /** Tests that an id names one job, and of the option `replace`, with a cluster of real members. */
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { defineMachine, table, workflow } from "../../../../src/index.ts";
-import type { Job, Queue } from "../../../../src/index.ts";
+import { defineMachine, table, workflow, type Job, type Queue } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/test-cluster.ts";
 
 const HOUR = 3_600_000;

@@ -8,8 +8,7 @@ import type { Flow, JobHandler, Machine, Queue } from "../../../../src/index.ts"
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { migrationMarkOf, releaseOf } from "../../../../src/store/protocol/releases.ts";
 import { notYet, notYetError } from "../../../../src/store/protocol/machine-calls.ts";
-import { testCluster } from "../../../../src/store/testing/index.ts";
-import type { TestCluster } from "../../../../src/store/testing/index.ts";
+import { testCluster, type TestCluster } from "../../../../src/store/testing/index.ts";
 
 const HOUR_MS = 3_600_000;
 

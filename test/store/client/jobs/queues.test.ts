@@ -12,8 +12,7 @@ import type { DeadLetter, Queue } from "../../../../src/store/client/jobs/queue.
 import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { JournalOptions } from "../../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../../support/cluster.ts";
 import type { ManualClock } from "../../../support/manual-clock.ts";
 import { World } from "../../support/world.ts";
 

@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import type { ScheduleOptions } from "../../../../src/store/client/jobs/schedules.ts";
 import type { ScheduleInfo } from "../../../../src/store/client/lists.ts";
-import { failure, outcome, setUp } from "../../support/client.ts";
-import type { Setup } from "../../support/client.ts";
+import { failure, outcome, setUp, type Setup } from "../../support/client.ts";
 
 function schedulesOf({ clock, client }: Setup): Promise<readonly ScheduleInfo[]> {
   return outcome(clock, client.listSchedules());

@@ -3,10 +3,8 @@
 import { expect, test } from "vitest";
 import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
 import { seededRandom } from "../../../support/random.ts";
-import type { CallName, Fate } from "../../support/fake-members.ts";
-import { TestClient } from "../../support/fake-members.ts";
-import { abortOf, WorkerWorld } from "../../support/workers.ts";
-import type { StartedWorker } from "../../support/workers.ts";
+import { TestClient, type CallName, type Fate } from "../../support/fake-members.ts";
+import { abortOf, WorkerWorld, type StartedWorker } from "../../support/workers.ts";
 
 const RUNS = 10;
 const STEPS = 60;

@@ -6,8 +6,7 @@ import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from 
 import { defineQueue, workflow } from "../../../../src/index.ts";
 import type { Flow, Queue, StepContext, StepOptions } from "../../../../src/index.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
-import { testCluster } from "../../../../src/store/testing/index.ts";
-import type { TestCluster } from "../../../../src/store/testing/index.ts";
+import { testCluster, type TestCluster } from "../../../../src/store/testing/index.ts";
 
 const MINUTE_MS = 60_000;
 const ONCE = { maxAttempts: 1 };

@@ -1,8 +1,7 @@
 /** Tests of the log entries that a workflow needs, and of the results that its function gets before they are recorded. */
 
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { workflow } from "../../../../src/index.ts";
-import type { Flow } from "../../../../src/index.ts";
+import { workflow, type Flow } from "../../../../src/index.ts";
 import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
 import type { JobEnd } from "../../../../src/store/protocol/jobs.ts";
 import { finishesOf, WorkerWorld } from "../../support/workers.ts";

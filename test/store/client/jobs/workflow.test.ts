@@ -5,8 +5,7 @@ import { once } from "node:events";
 import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
 import { defineMachine, defineQueue, table, workflow } from "../../../../src/index.ts";
 import type { Flow, Queue, StepContext } from "../../../../src/index.ts";
-import { testCluster } from "../../../../src/store/testing/index.ts";
-import type { TestCluster } from "../../../../src/store/testing/index.ts";
+import { testCluster, type TestCluster } from "../../../../src/store/testing/index.ts";
 
 const DAY_MS = 86_400_000;
 

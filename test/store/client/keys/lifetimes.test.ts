@@ -1,8 +1,7 @@
 /** Tests how reads tell the lifetime of a key, and how writes change or keep it. */
 
 import { expect, test } from "vitest";
-import { defineMachine, table } from "../../../../src/index.ts";
-import type { Client } from "../../../../src/index.ts";
+import { defineMachine, table, type Client } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
 const MINUTE = 60_000;

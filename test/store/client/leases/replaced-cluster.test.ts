@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import { Client } from "../../../../src/store/client/client.ts";
 import type { Lease } from "../../../../src/store/client/leases.ts";
-import { failure, outcome, setUp } from "../../support/client.ts";
-import type { Setup } from "../../support/client.ts";
+import { failure, outcome, setUp, type Setup } from "../../support/client.ts";
 import { FakeCluster } from "../../support/fake-cluster.ts";
 
 interface Replaced extends Setup {

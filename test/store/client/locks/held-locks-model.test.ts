@@ -4,11 +4,9 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { CallOptions } from "../../../../src/raft/client/options.ts";
-import { isRaftError } from "../../../../src/raft/errors.ts";
-import type { Outcome } from "../../../../src/raft/errors.ts";
+import { isRaftError, type Outcome } from "../../../../src/raft/errors.ts";
 import type { HeldLock } from "../../../../src/store/client/locks.ts";
-import { FakeMembers, TestClient } from "../../support/fake-members.ts";
-import type { Fate } from "../../support/fake-members.ts";
+import { FakeMembers, TestClient, type Fate } from "../../support/fake-members.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 const PERMITS = 2;

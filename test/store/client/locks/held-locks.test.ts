@@ -2,8 +2,7 @@ import { expect, test } from "vitest";
 import type { HeldLock } from "../../../../src/store/client/locks.ts";
 import { codeOf } from "../../../../src/raft/errors.ts";
 import { onAbort } from "../../../../src/raft/util/scope.ts";
-import { FakeMembers, TestClient } from "../../support/fake-members.ts";
-import type { CallName, Fate } from "../../support/fake-members.ts";
+import { FakeMembers, TestClient, type CallName, type Fate } from "../../support/fake-members.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 
 interface Setup {

@@ -7,8 +7,7 @@ import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import type { WatchEvent } from "../../../../src/store/client/watch.ts";
-import { failure, outcome, setUp } from "../../support/client.ts";
-import type { Setup } from "../../support/client.ts";
+import { failure, outcome, setUp, type Setup } from "../../support/client.ts";
 
 type Events = AsyncIterator<WatchEvent>;
 

@@ -5,8 +5,7 @@ import { defineMachine, table } from "../../../../src/index.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { storeOfBuild } from "../../../../src/store/member/kv-store.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { JournalOptions } from "../../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../../support/cluster.ts";
 import { seededRandom } from "../../../support/random.ts";
 
 const shop = defineMachine("shop", {

@@ -1,16 +1,14 @@
 /** Indexes as a service uses them, on real members with a simulated network and clock. */
 
 import { describe, expect, onTestFinished, test } from "vitest";
-import { defineMachine, table } from "../../../../src/index.ts";
-import type { Machine } from "../../../../src/index.ts";
+import { defineMachine, table, type Machine } from "../../../../src/index.ts";
 import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { storeOfBuild } from "../../../../src/store/member/kv-store.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
 import { testCluster } from "../../../../src/store/testing/test-cluster.ts";
-import { Cluster } from "../../../support/cluster.ts";
-import type { JournalOptions } from "../../../support/cluster.ts";
+import { Cluster, type JournalOptions } from "../../../support/cluster.ts";
 import { seededRandom } from "../../../support/random.ts";
 
 interface User {

@@ -1,10 +1,9 @@
 /** Commands and queries of machines, on three real members with a simulated network and clock. */
 
 import { afterEach, describe, expect, test } from "vitest";
-import { partsOf } from "../../../../src/store/client/client.ts";
+import { partsOf, type Client } from "../../../../src/store/client/client.ts";
 import { defineMachine, defineQueue, table } from "../../../../src/index.ts";
 import type { Machine, QueryTable } from "../../../../src/index.ts";
-import type { Client } from "../../../../src/store/client/client.ts";
 import type { StoreOptions } from "../../../../src/store/member/index.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { CommandJobs } from "../../../../src/store/protocol/define-machine.ts";

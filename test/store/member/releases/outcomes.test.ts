@@ -5,8 +5,7 @@
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table } from "../../../../src/index.ts";
-import type { TableDefinition } from "../../../../src/index.ts";
+import { defineMachine, table, type TableDefinition } from "../../../../src/index.ts";
 import { Metrics } from "../../../../src/store/metrics/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import { steerRelease } from "../../../../src/tools/admin/index.ts";

@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
 import { successorsIn } from "../../../../src/store/member/releases/plan.ts";
-import { releaseOf } from "../../../../src/store/protocol/releases.ts";
-import type { Release } from "../../../../src/store/protocol/releases.ts";
+import { releaseOf, type Release } from "../../../../src/store/protocol/releases.ts";
 import { start } from "../../support/rollouts.ts";
 
 const webOf = (version: number, rows = table<number>()) =>

@@ -6,9 +6,8 @@ import type { NaiveJob } from "../../../../sim/simulator/store/model/naive-jobs.
 import { headOf } from "../../../../sim/simulator/store/model/naive-journals.ts";
 import { StoreModel } from "../../../../sim/simulator/store/model/store-model.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
-import { PRIORITIES } from "../../../../src/store/protocol/job-operations.ts";
+import { PRIORITIES, type JobOperation } from "../../../../src/store/protocol/job-operations.ts";
 import { DEFAULT_SETTINGS } from "../../../../src/store/protocol/jobs.ts";
-import type { JobOperation } from "../../../../src/store/protocol/job-operations.ts";
 import type { JobEnd, JobStatus, WorkerId } from "../../../../src/store/protocol/jobs.ts";
 import type { JournalEntry } from "../../../../src/store/protocol/journals.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";

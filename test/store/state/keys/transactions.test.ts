@@ -3,8 +3,7 @@
 import { expect, test } from "vitest";
 import type { StoreResult } from "../../../../src/store/protocol/commands.ts";
 import { JobIds } from "../../../../src/store/protocol/job-arguments.ts";
-import { transactionCommand } from "../../../../src/store/client/keys.ts";
-import type { Transaction } from "../../../../src/store/client/keys.ts";
+import { transactionCommand, type Transaction } from "../../../../src/store/client/keys.ts";
 import { outcome, setUp } from "../../support/client.ts";
 import { ManualClock } from "../../../support/manual-clock.ts";
 import { TestStore } from "../../support/test-store.ts";

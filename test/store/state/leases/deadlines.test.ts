@@ -2,8 +2,7 @@ import { setImmediate } from "node:timers/promises";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Tables } from "../../../../src/raft/interfaces/tables.ts";
-import { Deadlines } from "../../../../src/store/state/deadlines.ts";
-import type { Deadline } from "../../../../src/store/state/deadlines.ts";
+import { Deadlines, type Deadline } from "../../../../src/store/state/deadlines.ts";
 import { keyOnlyCodec } from "../../../../src/store/state/record-codecs.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 

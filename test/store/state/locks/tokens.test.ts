@@ -2,8 +2,7 @@
 
 import { expect, test } from "vitest";
 import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
-import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
 
 test("store rule 17: raised tokens outlast a snapshot, never fall, and follow the log index when it has passed them", async () => {
   let machine = new StoreMachine();

@@ -12,8 +12,7 @@ import { seededRandom } from "../../../support/random.ts";
 import { Applications } from "../applications.ts";
 import { FileServer } from "../file-server.ts";
 import { serve } from "../serve.ts";
-import { preparePython, startNginx, startStore } from "./support.ts";
-import type { Store } from "./support.ts";
+import { preparePython, startNginx, startStore, type Store } from "./support.ts";
 import { seed } from "../../../support/seed.ts";
 
 /**

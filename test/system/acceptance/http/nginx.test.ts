@@ -1,8 +1,7 @@
 /** Tests `quorate http` behind nginx, with the configuration of the guide. */
 
 import { once } from "node:events";
-import { connect, createServer } from "node:net";
-import type { AddressInfo } from "node:net";
+import { connect, createServer, type AddressInfo } from "node:net";
 import { pipeline } from "node:stream";
 import { expect, onTestFinished, test } from "vitest";
 import { ask } from "../../../support/example.ts";

@@ -2,8 +2,7 @@
 
 import { expect, test, vi } from "vitest";
 import { PATIENCE_MS } from "../../../tools/cli/support.ts";
-import { preparePython, python, startStore } from "./support.ts";
-import type { Store } from "./support.ts";
+import { preparePython, python, startStore, type Store } from "./support.ts";
 
 const TTL_MS = 3000;
 

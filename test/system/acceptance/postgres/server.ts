@@ -1,7 +1,6 @@
 /** Runs real PostgreSQL servers in temporary folders. They listen only on a Unix socket in their folder. */
 
-import { execFile, spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { execFile, spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { chownSync, mkdtempSync, readFileSync } from "node:fs";
 import { rm } from "node:fs/promises";
@@ -9,8 +8,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { Pool } from "pg";
-import type { PoolConfig } from "pg";
+import { Pool, type PoolConfig } from "pg";
 import { onTestFinished } from "vitest";
 import { findPostgres, unprivilegedUser } from "../../../../bench/dbos/postgres.ts";
 

@@ -2,8 +2,7 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { Client, Pool } from "pg";
-import type { PoolClient, PoolConfig } from "pg";
+import { Client, Pool, type PoolClient, type PoolConfig } from "pg";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { postgresSource } from "../../../../src/store/two-phase/index.ts";
 import { PostgresServer, startPostgres } from "./server.ts";

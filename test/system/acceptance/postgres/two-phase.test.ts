@@ -1,7 +1,6 @@
 /** Coordinators move money between two PostgreSQL servers, while the tests kill and pause processes at chosen steps. */
 
-import { spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { EventEmitter, once } from "node:events";
 import { join } from "node:path";
 import { createInterface } from "node:readline";
@@ -21,8 +20,7 @@ import {
   TIMING,
 } from "../../../tools/cli/support.ts";
 import { seededRandom } from "../../../support/random.ts";
-import { startPostgres } from "./server.ts";
-import type { PostgresServer } from "./server.ts";
+import { startPostgres, type PostgresServer } from "./server.ts";
 import { seed } from "../../../support/seed.ts";
 
 /**

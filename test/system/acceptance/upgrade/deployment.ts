@@ -1,7 +1,6 @@
 /** Three member processes, each of which runs the old or the new build. n2 is `quorate node`, and the others are services with `embed`. */
 
-import { spawn } from "node:child_process";
-import type { ChildProcess } from "node:child_process";
+import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { cp, mkdir, symlink } from "node:fs/promises";
 import { join } from "node:path";

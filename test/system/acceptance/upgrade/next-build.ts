@@ -9,8 +9,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { Client } from "../../../../src/index.ts";
 import type * as Clients from "../../../../src/store/client/client.ts";
-import { FORMAT_VERSION } from "../../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import { FORMAT_VERSION, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { ROOT } from "../../../support/example.ts";
 
 const NEXT = FORMAT_VERSION + 1;

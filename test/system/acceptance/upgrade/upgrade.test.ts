@@ -8,14 +8,11 @@ import { join } from "node:path";
 import { Level } from "level";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { clientsOf } from "../../../../bench/quorate/build.ts";
-import { HistoryRecorder } from "../../../../sim/simulator/history/history.ts";
-import type { HistoryValue } from "../../../../sim/simulator/history/history.ts";
+import { HistoryRecorder, type HistoryValue } from "../../../../sim/simulator/history/history.ts";
 import { checkLinearizability } from "../../../../sim/simulator/history/linearizability.ts";
-import { defineMachine, table } from "../../../../src/index.ts";
-import type { Client } from "../../../../src/index.ts";
+import { defineMachine, table, type Client } from "../../../../src/index.ts";
 import { ROOT } from "../../../support/example.ts";
-import { Deployment, IDS } from "./deployment.ts";
-import type { Version } from "./deployment.ts";
+import { Deployment, IDS, type Version } from "./deployment.ts";
 import { newCalls, writeNextBuild } from "./next-build.ts";
 import { Repeated } from "./repeated.ts";
 

@@ -5,8 +5,7 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { beforeEach, expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
-import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
+import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { fileStorage } from "../../../../src/raft/storage/file-storage.ts";
 import type { Storage } from "../../../../src/raft/interfaces/storage.ts";
 import {

@@ -21,8 +21,8 @@ import {
   temporaryFolder,
   TIMING,
   untilLed,
+  type Ended,
 } from "../support.ts";
-import type { Ended } from "../support.ts";
 
 const MINUTE = 60_000;
 

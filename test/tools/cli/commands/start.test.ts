@@ -18,8 +18,8 @@ import {
   temporaryFolder,
   TIMING,
   untilLed,
+  type Ended,
 } from "../support.ts";
-import type { Ended } from "../support.ts";
 
 interface Started {
   readonly program: Program;

@@ -11,8 +11,8 @@ import {
   encodeCommand,
   senderOf,
   stampOf,
+  type StoreCommand,
 } from "../../../../../src/store/protocol/commands.ts";
-import type { StoreCommand } from "../../../../../src/store/protocol/commands.ts";
 import type { AnswerOfLeases } from "../../../../../src/store/protocol/leases.ts";
 import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
 import type { Machine } from "../../../../../src/store/protocol/define-machine.ts";
@@ -21,18 +21,16 @@ import {
   decodeRequests,
   encodeMemberRequest,
   encodeRequests,
+  type RequestBody,
 } from "../../../../../src/raft/protocol/requests.ts";
-import type { RequestBody } from "../../../../../src/raft/protocol/requests.ts";
 import { decodeResponses } from "../../../../../src/raft/protocol/responses.ts";
 import type { ClientResponse } from "../../../../../src/raft/protocol/responses.ts";
 import type { SessionReference } from "../../../../../src/raft/codec/sessions.ts";
 import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
 import { HOSTILE_CALLERS } from "../../model/decoded-commands.ts";
-import { oddCommand, oddQuery } from "./odd-requests.ts";
-import type { Material } from "./odd-requests.ts";
+import { oddCommand, oddQuery, type Material } from "./odd-requests.ts";
 import { LAST_EXPIRY_MS, MAX_TTL_MS } from "../../clients/random-command.ts";
-import { broken, LAST_RENEWAL_MS, says } from "../../clients/process.ts";
-import type { Process, Step } from "../../clients/process.ts";
+import { broken, LAST_RENEWAL_MS, says, type Process, type Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import type { PlannedOperation, Schedule } from "../../../schedule/schedule.ts";
 import { Rng } from "../../../util/random.ts";

@@ -13,8 +13,7 @@ import type { Process, Step } from "../../clients/process.ts";
 import { isComplete, listingOf, valuesIn } from "../../model/naive-indexes.ts";
 import type { Feature } from "../feature.ts";
 import { dateAt } from "../tours/tour.ts";
-import { gives, IndexChecks } from "./index-checks.ts";
-import type { State } from "./index-checks.ts";
+import { gives, IndexChecks, type State } from "./index-checks.ts";
 import {
   ask,
   firstBuildMs,

@@ -5,11 +5,9 @@
 
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import { inModel, says } from "../../clients/process.ts";
-import type { Process } from "../../clients/process.ts";
+import { inModel, says, type Process } from "../../clients/process.ts";
 import type { FeatureChecks } from "../feature.ts";
-import { QUEUE, queueOf } from "./queue.ts";
-import type { JobData } from "./queue.ts";
+import { QUEUE, queueOf, type JobData } from "./queue.ts";
 
 /** A service outside of the store. */
 export class Provider implements FeatureChecks {

@@ -10,8 +10,7 @@ import { partsOf } from "../../model/decoded-commands.ts";
 import { indexIn } from "../../checks/exactly-once.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
 import type { Process } from "../../clients/process.ts";
-import { QUEUE, queueOf } from "./queue.ts";
-import type { JobData } from "./queue.ts";
+import { QUEUE, queueOf, type JobData } from "./queue.ts";
 
 const KEY = "document";
 

@@ -5,8 +5,7 @@ import { storeCalls } from "../../../../../src/store/client/calls.ts";
 import { Cron } from "../../../../../src/store/protocol/cron.ts";
 import { attempt } from "../../../../../src/store/protocol/error-fields.ts";
 import type { ScheduleSettings } from "../../../../../src/store/protocol/schedules.ts";
-import type { Process, Step } from "../../clients/process.ts";
-import { says } from "../../clients/process.ts";
+import { says, type Process, type Step } from "../../clients/process.ts";
 import type { Ending } from "../feature.ts";
 import { JobChecks } from "./job-checks.ts";
 

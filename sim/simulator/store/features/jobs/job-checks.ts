@@ -15,8 +15,7 @@ import type { NaiveJob } from "../../model/naive-jobs.ts";
 import { checkReminders, isReminder } from "./reminders.ts";
 import { markOf } from "./tally.ts";
 import type { StepCheck } from "../../clients/process.ts";
-import { counterOf, endsWithCommand, orderOf, QUEUE } from "./queue.ts";
-import type { JobData } from "./queue.ts";
+import { counterOf, endsWithCommand, orderOf, QUEUE, type JobData } from "./queue.ts";
 
 interface AddedJob extends JobData {
   readonly id: string;

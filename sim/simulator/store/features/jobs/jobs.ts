@@ -16,8 +16,7 @@ import type { Process, Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import { ClaimChecks } from "./claim-checks.ts";
 import { hasClaim, JobChecks } from "./job-checks.ts";
-import { counterOf, endsWithCommand, orderOf, QUEUE, queueOf } from "./queue.ts";
-import type { JobData } from "./queue.ts";
+import { counterOf, endsWithCommand, orderOf, QUEUE, queueOf, type JobData } from "./queue.ts";
 
 /** Time limit of each call in milliseconds. */
 const CALL_MS = 2000;

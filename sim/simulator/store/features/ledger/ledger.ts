@@ -5,11 +5,9 @@ import { pause } from "../../../../../src/raft/util/scope.ts";
 import { STEADY_LEDGER } from "../../../schedule/deployment.ts";
 import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./machine.ts";
 import type { Change, Plan, Run } from "./machine.ts";
-import type { Process, Step } from "../../clients/process.ts";
-import { broken, says } from "../../clients/process.ts";
+import { broken, says, type Process, type Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
-import { LedgerChecks } from "./ledger-checks.ts";
-import type { LedgerAnswer } from "./ledger-checks.ts";
+import { LedgerChecks, type LedgerAnswer } from "./ledger-checks.ts";
 import type { Schedule } from "../../../schedule/schedule.ts";
 import { Rng } from "../../../util/random.ts";
 

@@ -4,8 +4,7 @@ import type { CallOptions } from "../../../../../src/raft/client/options.ts";
 import { isRaftError } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
 import { shop } from "./machine.ts";
-import { expect, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
-import type { Tour } from "./tour.ts";
+import { expect, failureOf, itemsOf, MONTH_MS, type Tour } from "./tour.ts";
 
 export const impatience: Tour = async ({ store, clock, rng }, name, signal) => {
   const [rows, queue] = [store.table<number>(name), store.queue<number>(name)];

@@ -6,8 +6,7 @@ import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
 import type { JobState } from "../../../../../src/store/protocol/results.ts";
 import { defineQueue } from "../../../../../src/store/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
-import { AMOUNT, dateAt, expect, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
-import type { Tour } from "./tour.ts";
+import { AMOUNT, dateAt, expect, failureOf, itemsOf, MONTH_MS, type Tour } from "./tour.ts";
 
 export const settings: Tour = async ({ store }, name) => {
   const queue = store.queue(name);

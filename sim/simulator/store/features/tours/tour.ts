@@ -1,8 +1,7 @@
 /** The parts that all tours share. */
 
 import { inspect } from "node:util";
-import { codeOf, isRaftError } from "../../../../../src/raft/errors.ts";
-import type { RaftErrorCode } from "../../../../../src/raft/errors.ts";
+import { codeOf, isRaftError, type RaftErrorCode } from "../../../../../src/raft/errors.ts";
 import type { StandardSchema } from "../../../../../src/store/protocol/schemas.ts";
 import type { Process } from "../../clients/process.ts";
 

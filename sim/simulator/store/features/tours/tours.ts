@@ -19,11 +19,9 @@ import {
   windows,
 } from "./keys.ts";
 import { machines, shop } from "./machine.ts";
-import { Mismatch } from "./tour.ts";
-import type { Tourist } from "./tour.ts";
+import { Mismatch, type Tourist } from "./tour.ts";
 import { cancelling, moments, outage, pauses, signals, steps, undoing } from "./workflows.ts";
-import { broken, LAST_RENEWAL_MS, says } from "../../clients/process.ts";
-import type { Process, Step } from "../../clients/process.ts";
+import { broken, LAST_RENEWAL_MS, says, type Process, type Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import type { PlannedOperation, Schedule } from "../../../schedule/schedule.ts";
 import { Rng } from "../../../util/random.ts";

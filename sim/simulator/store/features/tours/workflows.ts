@@ -4,13 +4,11 @@ import { codeOf } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
 import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
-import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
-import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
+import { workflow, type Flow } from "../../../../../src/store/client/jobs/workflow.ts";
 import type { AnySignals } from "../../../../../src/store/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
 import { shop } from "./machine.ts";
-import { dateAt, expect, failureOf, MONTH_MS } from "./tour.ts";
-import type { Tour, Tourist } from "./tour.ts";
+import { dateAt, expect, failureOf, MONTH_MS, type Tour, type Tourist } from "./tour.ts";
 
 const JOB = { id: "a", maxAttempts: 3, backoff: { baseMs: 10, maxMs: 20 } };
 

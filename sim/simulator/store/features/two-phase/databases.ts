@@ -6,8 +6,7 @@
 import type { Clock } from "../../../../../src/raft/interfaces/clock.ts";
 import type { TwoPhaseSource } from "../../../../../src/store/two-phase/source.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import { KIND } from "../../../engine/scheduler.ts";
-import type { Scheduler } from "../../../engine/scheduler.ts";
+import { KIND, type Scheduler } from "../../../engine/scheduler.ts";
 import type { Rng } from "../../../util/random.ts";
 
 export const DATABASES: readonly string[] = ["accounts", "stock"];

@@ -9,8 +9,7 @@ import type { LogIndex } from "../../../../../src/raft/core/types.ts";
 import { keyOf } from "../../../../../src/store/two-phase/records.ts";
 import { isObject } from "../../../../../src/raft/util/check-options.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
-import { counterOfOrder } from "./databases.ts";
-import type { Order } from "./databases.ts";
+import { counterOfOrder, type Order } from "./databases.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
 
 /** Transactions have just changed, recovery leaves them to an operator, or it had time to finish them. */

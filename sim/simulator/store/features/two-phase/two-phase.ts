@@ -9,11 +9,9 @@ import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
 import { counterOfOrder, Databases, DATABASES, MAX_LATE_MS } from "./databases.ts";
 import type { Caller, Order } from "./databases.ts";
 import { listTwoPhase, twoPhase as coordinator } from "../../../../../src/store/two-phase/index.ts";
-import type { Process, Step } from "../../clients/process.ts";
-import { broken, says } from "../../clients/process.ts";
+import { broken, says, type Process, type Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
-import { TwoPhaseChecks } from "./two-phase-checks.ts";
-import type { News } from "./two-phase-checks.ts";
+import { TwoPhaseChecks, type News } from "./two-phase-checks.ts";
 import type { PlannedOperation, Schedule } from "../../../schedule/schedule.ts";
 import { Rng } from "../../../util/random.ts";
 

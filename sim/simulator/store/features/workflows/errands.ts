@@ -4,10 +4,8 @@
  */
 
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
-import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
-import { ignoreFault, inModel, says } from "../../clients/process.ts";
-import type { Process, Scene } from "../../clients/process.ts";
+import { workflow, type Flow } from "../../../../../src/store/client/jobs/workflow.ts";
+import { ignoreFault, inModel, says, type Process, type Scene } from "../../clients/process.ts";
 
 const ERRANDS = "errands";
 const ENDS = ["return", "return", "throw", "fail"] as const;

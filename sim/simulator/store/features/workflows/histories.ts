@@ -2,8 +2,7 @@
 
 import type { JobInfo } from "../../../../../src/store/client/jobs/lookups.ts";
 import type { Scene } from "../../clients/process.ts";
-import { TRIPS } from "./trips.ts";
-import type { Trip } from "./trips.ts";
+import { TRIPS, type Trip } from "./trips.ts";
 
 /** Compares the answer of `get` with the model, and with the results that the attempts of the trip have seen. */
 export function problemOfHistory(
