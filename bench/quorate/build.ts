@@ -30,6 +30,12 @@ interface Exports {
   readonly "quorate/raft": typeof Library;
 }
 
+/** The names of entry points in older builds. */
+const FORMER_NAMES: Partial<Record<keyof Exports, string>> = {
+  "quorate/integrations": "quorate/adapters",
+  "quorate/raft-clients": "quorate/client",
+};
+
 interface Manifest {
   readonly version: string;
   readonly bin: { readonly quorate: string };
@@ -59,7 +65,8 @@ export async function importFrom<Name extends keyof Exports>(
   folder: string,
   name: Name,
 ): Promise<Exports[Name]> {
-  return (await load(folder, name)) as Exports[Name];
+  const isExported = name.replace("quorate", ".") in manifestOf(folder).exports;
+  return (await load(folder, isExported ? name : (FORMER_NAMES[name] ?? name))) as Exports[Name];
 }
 
 function load(folder: string, name: string): Promise<unknown> {
