@@ -16,8 +16,12 @@ interface Source {
 }
 
 function sourcesIn(folder: string): Source[] {
+  return filesIn(folder, /\.tsx?$/);
+}
+
+function filesIn(folder: string, pattern: RegExp): Source[] {
   return readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
-    .filter((name) => /\.tsx?$/.test(name))
+    .filter((name) => pattern.test(name))
     .map((name) => join(root, folder, name))
     .map((path) => ({
       path: relative(root, path).split(sep).join("/"),
@@ -395,4 +399,15 @@ test("every test name begins with a subject", () => {
     [...text.matchAll(fragment)].map(([, name]) => `${path}: ${name}`),
   );
   expect(wrong).toEqual([]);
+});
+
+test("the programs of the tests import only those bundles that are entry points", () => {
+  // The compiler does not read these programs, and some run only in the long checks.
+  const programs = filesIn("test", /\.mjs$/);
+  const bundles = programs.flatMap(importsOf).flatMap(({ target }) => {
+    const [, source] = /^dist\/bundles\/(.*)\.js$/.exec(target) ?? [];
+    return source === undefined ? [] : `${source}.ts`;
+  });
+  expect(bundles).toContain("src/index.ts");
+  expect(bundles.filter((path) => !ENTRY_POINTS.includes(path))).toEqual([]);
 });

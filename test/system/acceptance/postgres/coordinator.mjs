@@ -8,7 +8,7 @@ import { readSync, writeSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { Pool } from "pg";
 import { connect } from "../../../../dist/bundles/src/index.js";
-import { postgresSource, twoPhase } from "../../../../dist/bundles/src/store/two-phase/index.js";
+import { postgresSource, twoPhase } from "../../../../dist/bundles/src/integrations/index.js";
 
 const { endpoints, urls, timeoutMs, intervalMs, accounts } = JSON.parse(process.argv[2]);
 const logger = { info() {}, warn() {}, error() {} };
