@@ -1,6 +1,6 @@
 /**
  * Makes a client's transaction functions take turns when they conflict on a key. Otherwise they would all retry together, and only one
- * would succeed. Turns only save work: correctness depends on the conditions of each transaction. `new-code.ts` uses them for drafts.
+ * would succeed. Turns only save work: correctness depends on the conditions of each transaction.
  */
 
 import type { Clock } from "../../raft/interfaces/clock.ts";
