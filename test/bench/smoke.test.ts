@@ -94,7 +94,7 @@ test.each([
 });
 
 test("another build is reached only through its package.json, and each build has two clusters @nightly", async () => {
-  const args = "--only writes,commands --clients 4 --json --against .";
+  const args = "--only failover,start --json --against .";
 
   const { figures } = JSON.parse((await bench(await movedBuild(), args)).stdout) as Results;
 
@@ -103,11 +103,9 @@ test("another build is reached only through its package.json, and each build has
       .filter(({ system }) => system === name)
       .map(({ section, what }) => `${section} ${what}`);
   expect(rows("other build")).toEqual(rows("quorate"));
-  expect(rows("quorate")).toContain("writes writes/s");
-  expect(rows("quorate")).toContain("commands single command: µs");
-  const signs = figures
-    .filter(({ isDetail }) => isDetail !== true)
-    .map(({ clusters }) => clusters.flat().map(Math.sign).join());
+  expect(rows("quorate")).toContain("failover failover in ms, killed");
+  expect(rows("quorate")).toContain("start restart: ms until the first write");
+  const signs = figures.map(({ clusters }) => clusters.flat().map(Math.sign).join());
   expect(new Set(signs)).toEqual(new Set(["1,1"]));
 });
 
