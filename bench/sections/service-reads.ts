@@ -30,7 +30,9 @@ export async function measureServiceReads(run: Run, clusters: Clusters): Promise
     });
   };
 
-  const leased = await clusters.add(EmbeddedSystem.start(THIS_BUILD, 3, WITH_LEASES));
+  const leased: System[] = [];
+  for (const build of new Set(clusters.builds))
+    leased.push(...(await clusters.add(EmbeddedSystem.start(build, 3, WITH_LEASES))));
   const withLeases = [...leased, ...(await ioredis(clusters))];
   await compare("µs per get, lease", withLeases);
   await compare("µs per query, lease", withLeases, { inMachine: true });
