@@ -38,12 +38,12 @@ export async function expectToBear(
 /** Number of clients that `refusalsOfQuiet` needs. The last one is quiet. */
 export const CLIENTS = 9;
 
-/** Lets eight clients cause an overload. Returns the number of refused calls of a quiet one, which sends single calls and a burst. */
+/** Lets eight clients cause an overload. Returns the number of refused calls of a quiet one, which sends at these `times`: by default single calls and a burst. */
 export async function refusalsOfQuiet(
   clock: ManualClock,
   call: (client: number, at: number) => Promise<unknown>,
+  times = [...Array.from({ length: 20 }, (_, at) => 200 * at), ...Array(8).fill(5000)],
 ): Promise<number> {
-  const times = [...Array.from({ length: 20 }, (_, at) => 200 * at), ...Array(8).fill(5000)];
   const quiet = Promise.allSettled(
     times.map(async (ms: number, at) => {
       await new Promise<void>((resolve) => clock.setTimer(ms, resolve));

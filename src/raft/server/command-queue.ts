@@ -27,6 +27,9 @@ const MIN_PART = 1 / 64;
 /** A command counts once in the window for this many writes, because writes that share a command are cheap. */
 const WRITES_PER_WEIGHT = 8;
 
+/** Each such part of `Bounds.runningBytes` that large commands use gives the small ones a further place: 4 KiB by default. */
+const PLACE_PART = 4 * LARGE_PART;
+
 /** The connection to which a queue belongs. */
 interface Owner {
   readonly run: (command: Uint8Array, id: number, patience: Patience) => void;
@@ -35,6 +38,8 @@ interface Owner {
 
 /** The commands of all connections of a member. */
 export class CommandLoad {
+  /** Number and size of the large commands that run. */
+  running = 0;
   runningBytes = 0;
   readonly waitingBytes: Shares = new Shares();
   /** Total weight of the commands on their way through the log. */
@@ -49,14 +54,22 @@ export class CommandLoad {
   /** Time that a command takes if few others are in the log. */
   #baseMs = 0;
   #shrunkAt = -Infinity;
+  readonly #bytesPerPlace: number;
 
-  constructor({ loggedCommands }: Bounds) {
+  constructor({ loggedCommands, runningBytes }: Bounds) {
+    this.#bytesPerPlace = PLACE_PART * runningBytes;
     this.#window = loggedCommands;
     this.#minWindow = Math.ceil(MIN_PART * loggedCommands);
   }
 
-  get isLogFull(): boolean {
-    return atLimit("loggedCommands", this.logged >= this.#window);
+  /**
+   * Returns whether the log has no room for a command of this kind. Large commands are slow, so they shrink the window to a few places.
+   * If they use half of these, the small ones get further places, because they cost little and would starve if they had to take turns.
+   */
+  isLogFullFor(kind: "large" | "small"): boolean {
+    const mayPass = kind === "small" && 2 * this.running >= this.#window;
+    const extra = mayPass ? Math.floor(this.runningBytes / this.#bytesPerPlace) : 0;
+    return atLimit("loggedCommands", this.logged >= this.#window + extra);
   }
 
   /** The weight at which the turn of a queue ends. All queues have had one when a quarter of the window is used. */
@@ -104,7 +117,8 @@ export class CommandQueue {
   add(command: Uint8Array, id: number, patience: Patience): boolean {
     const load = this.#load;
     const isCrowded = load.runningBytes >= this.#bounds.runningBytes || load.queues.size > 0;
-    const isBehind = patience.patienceMs !== URGENT && (this.#waiting.size > 0 || load.isLogFull);
+    const isBehind =
+      patience.patienceMs !== URGENT && (this.#waiting.size > 0 || this.#lacksRoomFor(command));
     if (!isBehind && !(isCrowded && this.#isLarge(command))) {
       this.#start(command, id, patience);
       return true;
@@ -149,7 +163,7 @@ export class CommandQueue {
       this.#logged.delete(id);
     }
     load.runningBytes -= this.#running.get(id) ?? 0;
-    this.#running.delete(id);
+    if (this.#running.delete(id)) load.running -= 1;
     if (load.queues.size === 0 || load.isTurnDue) return;
     load.isTurnDue = true;
     // Not at once, because a command can fail while it starts.
@@ -172,13 +186,14 @@ export class CommandQueue {
     const load = this.#load;
     // The loop comes back to a queue that it has added again.
     for (const queue of load.queues) {
-      if (load.isLogFull) return;
+      if (load.isLogFullFor("small")) return;
       const isFull = atLimit("runningBytes", load.runningBytes >= this.#bounds.runningBytes);
       const { size } = queue.#waiting;
       let room = isFull ? 0 : TURN_PART * this.#bounds.runningBytes;
       const end = load.logged + load.turnWeight;
       for (const [id, { command, patience }] of queue.#waiting) {
-        if (load.isLogFull || load.logged >= end || (room <= 0 && this.#isLarge(command))) break;
+        const isTurnOver = load.logged >= end || (room <= 0 && this.#isLarge(command));
+        if (isTurnOver || this.#lacksRoomFor(command)) break;
         room -= command.length;
         queue.withdraw(id);
         queue.#start(command, id, patience);
@@ -190,9 +205,14 @@ export class CommandQueue {
   #start(command: Uint8Array, id: number, patience: Patience): void {
     if (this.#isLarge(command)) {
       this.#running.set(id, command.length);
+      this.#load.running += 1;
       this.#load.runningBytes += command.length;
     }
     this.#owner.run(command, id, patience);
+  }
+
+  #lacksRoomFor(command: Uint8Array): boolean {
+    return this.#load.isLogFullFor(this.#isLarge(command) ? "large" : "small");
   }
 
   #isLarge({ length }: Uint8Array): boolean {

@@ -122,17 +122,53 @@ test.each<[string, (time: ManualClock) => Partial<StateMachine>]>([
   expect(refused).toBe(0);
 });
 
+/** Takes `COST_MS` for a command of `LARGE_BYTES`, and a hundredth of that for a small one. */
+const LARGE_BYTES = 50_000;
+const costBySize = (time: ManualClock): Partial<StateMachine> => ({
+  apply(all) {
+    const large = all.filter(({ payload }) => payload.length === LARGE_BYTES).length;
+    return after(time, COST_MS * (large + all.length / 100), [...all].fill(0 as never));
+  },
+});
+
+test("store rule 323: a flood of large commands refuses none of a client that sends more, but small ones", async () => {
+  const { clock, clientOf } = await start(costBySize, CLIENTS);
+  const [large, small] = [new Uint8Array(LARGE_BYTES), Uint8Array.of(1)];
+
+  const refused = await refusalsOfQuiet(
+    clock,
+    (client, at) => clientOf(client).propose(at < 0 ? small : large),
+    Array.from({ length: 200 }, (_, at) => 30 * at),
+  );
+
+  expect(refused).toBe(0);
+});
+
+test("store rule 323: a flood of small commands refuses no large one of a quiet client", async () => {
+  const { clock, clientOf } = await start(
+    (time) => ({ apply: (all) => after(time, COST_MS * all.length, [...all].fill(0 as never)) }),
+    CLIENTS,
+  );
+  const [large, small] = [new Uint8Array(LARGE_BYTES), Uint8Array.of(1)];
+
+  const refused = await refusalsOfQuiet(clock, (client, at) =>
+    clientOf(client).propose(at < 0 ? large : small),
+  );
+
+  expect(refused).toBe(0);
+});
+
 test("store rule 321: the window of the log grows again if each command is slow because of the disk", () => {
   const load = new CommandLoad(BOUNDS);
   load.queues.add({} as never);
 
   for (let round = 0; round < 20; round += 1) {
-    while (!load.isLogFull) load.logged += 1;
+    while (!load.isLogFullFor("small")) load.logged += 1;
     for (; load.logged > 0; load.logged -= 1) load.onApplied(400 * round, 400 * (round + 1), 1);
   }
 
   load.logged = 1000;
-  expect(load.isLogFull).toBe(false);
+  expect(load.isLogFullFor("small")).toBe(false);
 });
 
 test("store rule 321: one slow command does not shrink the window of an idle member", () => {
@@ -142,5 +178,5 @@ test("store rule 321: one slow command does not shrink the window of an idle mem
   load.onApplied(0, 250, 1);
 
   load.logged = 200;
-  expect(load.isLogFull).toBe(false);
+  expect(load.isLogFullFor("small")).toBe(false);
 });
