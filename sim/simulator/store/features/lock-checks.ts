@@ -75,8 +75,8 @@ export function ownsNothing(lease: LogIndex | undefined, live: readonly LogIndex
   });
 }
 
-function mayHaveEnded({ model, excuses }: Scene, leases: readonly LogIndex[]): boolean {
+function mayHaveEnded({ model, excuses, isExcused }: Scene, leases: readonly LogIndex[]): boolean {
   const hasEnded = (lease: LogIndex): boolean =>
     model.store.locks.leases.every(({ id }) => id !== lease);
-  return leases.some(hasEnded) && excuses.allow("wrongClock");
+  return leases.some(hasEnded) && (isExcused() || excuses.allow("wrongClock"));
 }

@@ -43,12 +43,14 @@ export class TwoPhaseChecks {
     for (const order of orders) {
       this.#orders.add(order);
       this.#check(order);
-      if (type === "changed" || !this.#hasBegunHere(order) || isExcused()) continue;
-      if (type === "given-up") this.#report("two-phase-resolves", order, "is left to an operator");
+      if (type === "changed" || !this.#hasBegunHere(order)) continue;
+      let problem: string | undefined;
+      if (type === "given-up") problem = "is left to an operator";
       else if ([...order.states.values()].includes("prepared"))
-        this.#report("two-phase-resolves", order, "stays prepared after the faults");
+        problem = "stays prepared after the faults";
       else if (this.#hasDecisionAt(order, this.#scanned))
-        this.#report("two-phase-resolves", order, "keeps its record after the faults");
+        problem = "keeps its record after the faults";
+      if (problem !== undefined && !isExcused()) this.#report("two-phase-resolves", order, problem);
     }
   }
 

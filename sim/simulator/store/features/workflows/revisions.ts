@@ -119,8 +119,8 @@ function work(process: Process, revision: Revision, signal: AbortSignal): Promis
 function runPlain({ note, ending }: Process, { id, attempt }: Job): void {
   const problemIn = (scene: Scene): string | undefined => {
     const job = parcelIn(scene, id);
-    if ((job?.state === "running" && job.attempt === attempt) || scene.excuses.allow("wrongClock"))
-      return;
+    if (job?.state === "running" && job.attempt === attempt) return;
+    if (scene.isExcused() || scene.excuses.allow("wrongClock")) return;
     return `runs attempt ${attempt} of ${id}, which is ${job?.state} with ${job?.attempt} attempts`;
   };
   note(says(`runs ${id}`, inModel("parked-job-keeps-attempts", problemIn)));
