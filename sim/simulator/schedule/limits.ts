@@ -105,7 +105,7 @@ const GENTLE = {
   ownValuesLength: [400, 2000],
   ownRequests: [1, 3],
   itemsPerPart: [1, 2, 3],
-  runningBytes: [100, 1000],
+  runningBytes: [100, 1000, 400_000],
   loggedCommands: [1, 3],
   pacedBytes: [1, 300],
   chunkBytes: [200, 1000],

@@ -30,6 +30,9 @@ const WRITES_PER_WEIGHT = 8;
 /** Each such part of `Bounds.runningBytes` that large commands use gives the small ones a further place: 4 KiB by default. */
 const PLACE_PART = 4 * LARGE_PART;
 
+/** Maximum number of such places, as a multiple of the window. A small command can be slow, too. */
+const PLACES_PER_WINDOW = 8;
+
 /** The connection to which a queue belongs. */
 interface Owner {
   readonly run: (command: Uint8Array, id: number, patience: Patience) => void;
@@ -38,7 +41,7 @@ interface Owner {
 
 /** The commands of all connections of a member. */
 export class CommandLoad {
-  /** Number and size of the large commands that run. */
+  /** Total weight and size of the large commands that run. */
   running = 0;
   runningBytes = 0;
   readonly waitingBytes: Shares = new Shares();
@@ -68,7 +71,8 @@ export class CommandLoad {
    */
   isLogFullFor(kind: "large" | "small"): boolean {
     const mayPass = kind === "small" && 2 * this.running >= this.#window;
-    const extra = mayPass ? Math.floor(this.runningBytes / this.#bytesPerPlace) : 0;
+    const places = Math.floor(this.runningBytes / this.#bytesPerPlace);
+    const extra = mayPass ? Math.min(places, PLACES_PER_WINDOW * this.#window) : 0;
     return atLimit("loggedCommands", this.logged >= this.#window + extra);
   }
 
@@ -84,7 +88,8 @@ export class CommandLoad {
     const tookMs = now - loggedAt;
     // The window cannot be what has slowed down so few commands.
     const isLight = this.queues.size === 0 && this.logged <= this.#minWindow;
-    if (isLight || tookMs < this.#baseMs || this.#window === this.#minWindow) this.#baseMs = tookMs;
+    const isSmallest = this.#window === this.#minWindow && this.logged - weight <= this.#window;
+    if (isLight || isSmallest || tookMs < this.#baseMs) this.#baseMs = tookMs;
     if (isLight) return;
     // Even without an overload, a command can wait for two earlier writes of the log.
     const share = Math.max(TARGET_MS, 4 * this.#baseMs) / tookMs;
@@ -151,6 +156,7 @@ export class CommandQueue {
     const weight = 1 + Math.floor(writes / WRITES_PER_WEIGHT);
     this.#logged.set(id, { at: this.#clock.now(), weight });
     this.#load.logged += weight;
+    if (this.#running.has(id)) this.#load.running += weight - 1;
   }
 
   /** Must be called when a command that has run has its result or has failed. */
@@ -163,7 +169,7 @@ export class CommandQueue {
       this.#logged.delete(id);
     }
     load.runningBytes -= this.#running.get(id) ?? 0;
-    if (this.#running.delete(id)) load.running -= 1;
+    if (this.#running.delete(id)) load.running -= logged?.weight ?? 1;
     if (load.queues.size === 0 || load.isTurnDue) return;
     load.isTurnDue = true;
     // Not at once, because a command can fail while it starts.

@@ -7,6 +7,7 @@ import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts
 import { CommandLoad } from "../../../src/raft/server/command-queue.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
+import { PATIENCE } from "../../../src/raft/util/load-shedding.ts";
 import { Scans } from "../../../src/store/member/scans.ts";
 import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
@@ -156,6 +157,28 @@ test("store rule 323: a flood of small commands refuses no large one of a quiet 
   );
 
   expect(refused).toBe(0);
+});
+
+test("store rule 323: small commands that pass large ones cannot fill the log, although they are as slow", async () => {
+  let most = 0;
+  const { clock, clientOf } = await start(
+    (time) => ({
+      apply(all) {
+        // The window has adapted by then.
+        if (time.now() > 4000) most = Math.max(most, all.length);
+        return after(time, COST_MS * all.length, [...all].fill(0 as never));
+      },
+    }),
+    CLIENTS,
+  );
+  const [large, small] = [new Uint8Array(4 * LARGE_BYTES), Uint8Array.of(1)];
+
+  await refusalsOfQuiet(clock, (client) => {
+    const commands = client < 6 ? [large] : Array.from({ length: 10 }, () => small);
+    return Promise.all(commands.map((command) => clientOf(client).propose(command)));
+  });
+
+  expect(most * COST_MS).toBeLessThan(PATIENCE * TIMEOUT_MS);
 });
 
 test("store rule 321: the window of the log grows again if each command is slow because of the disk", () => {
