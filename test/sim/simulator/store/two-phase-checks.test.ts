@@ -53,7 +53,7 @@ function commit(...then: TransactionOperation[]): void {
 }
 
 function note(type: "changed" | "given-up" | "recovered"): void {
-  checks.onNews(type, [order], true);
+  checks.onNews(type, [order], () => false);
 }
 
 function set(source: string, state: "prepared" | "committed" | "aborted"): void {
