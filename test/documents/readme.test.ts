@@ -575,7 +575,7 @@ test("the documented simulation of a machine fails with the documented message @
 test("the documented simulation of a handler fails with the documented message, and passes without the mistake @slow", async () => {
   const program = exampleOf("simulate-jobs");
   const run = program.replace("simulate({", "simulate({ shrinkRuns: 0,");
-  const message = /the customer pays twice:\s+```\n([\s\S]*?)\n\n/.exec(jobs)?.[1] ?? "";
+  const message = /customer\s+pays\s+twice:\s+```\n([\s\S]*?)\n\n/.exec(jobs)?.[1] ?? "";
   expect(message).not.toBe("");
   // The run of this seed is short.
   expect(withoutNumbers(await simulationOf(run, 4))).toContain(withoutNumbers(message));
