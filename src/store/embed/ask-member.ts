@@ -1,0 +1,73 @@
+/** Asks the health server of the member of a data folder, which may run in another process. */
+
+import type { IncomingMessage } from "node:http";
+import { buffer } from "node:stream/consumers";
+import { isDeepStrictEqual } from "node:util";
+import type { RaftError } from "../../raft/errors.ts";
+import { systemClock } from "../../raft/interfaces/clock.ts";
+import type { Answer } from "../../raft/util/http-responses.ts";
+import { pause, Scope } from "../../raft/util/scope.ts";
+import { sharedWork } from "../util/shared-work.ts";
+import type { Note } from "./notes.ts";
+
+/** Maximum time in milliseconds for the member to answer, including the time for another process to take it over. */
+const ANSWER_WITHIN_MS = 3000;
+
+/** Pause in milliseconds between two attempts. */
+const RETRY_MS = 50;
+
+/** The parts of a `Supervisor` that say where its member is. */
+interface Supervised {
+  readonly note: Note | undefined;
+  readonly failure: RaftError | undefined;
+}
+
+export type Ask = (path: string) => Promise<Answer>;
+
+/** Returns a function that queries the member. Concurrent requests for the same path share one answer, to keep load off the member. */
+export function askingOnce(supervisor: Supervised): Ask {
+  const open = new Map<string, Promise<Answer>>();
+  return (path) => {
+    const answer = open.get(path) ?? askMember(supervisor, path).finally(() => open.delete(path));
+    open.set(path, answer);
+    return answer;
+  };
+}
+
+/** Returns a function that fetches the member's metrics. An unchanged answer reuses the previous buffer, so slow readers share memory. */
+export function sharedMetrics(supervisor: Supervised): () => Promise<Answer> {
+  let last: Answer | undefined;
+  return sharedWork(systemClock, async () => {
+    const answer = await askMember(supervisor, "/metrics");
+    if (last === undefined || !isDeepStrictEqual(answer, last)) last = answer;
+    return last;
+  });
+}
+
+/** Asks the health server of the member, in whichever process it runs. Never rejects. */
+async function askMember(supervisor: Supervised, path: string): Promise<Answer> {
+  // Counts attempts and not time, so that a blocked event loop does not count against the member.
+  for (let waitedMs = 0; waitedMs < ANSWER_WITHIN_MS; waitedMs += RETRY_MS) {
+    const { note, failure } = supervisor;
+    if (failure !== undefined) return { code: 503, text: `not ready: ${failure.message}\n` };
+    const attempt = new Scope(systemClock).endAfter(ANSWER_WITHIN_MS);
+    const { signal } = attempt;
+    const answer = note && (await answerAt(note.health + path, signal).catch(() => undefined));
+    attempt.dispose();
+    // Another program may have the port of a member that has ended.
+    if (answer !== undefined && answer.code !== 404) return answer;
+    if (signal.aborted) waitedMs += ANSWER_WITHIN_MS / 2;
+    await pause(systemClock, RETRY_MS);
+  }
+  return { code: 503, text: "not ready: the member does not answer\n" };
+}
+
+async function answerAt(url: string, signal: AbortSignal): Promise<Answer> {
+  // No `import`, for the same reason as in `health-server.ts`.
+  const { get } = process.getBuiltinModule("node:http");
+  const response = await new Promise<IncomingMessage>((resolve, reject) => {
+    get(url, { agent: false, signal }, resolve).on("error", reject);
+  });
+  const { statusCode: code = 503, headers } = response;
+  return { code, text: await buffer(response), type: headers["content-type"] };
+}
