@@ -551,13 +551,14 @@ describe("the documented simulation of a state machine", () => {
   });
 
   test("the documented simulation fails with the documented message for the documented mistake @slow", async () => {
-    const mistake = /as in `(this\.total = [^`]+)`/.exec(machines)?.[1] ?? "";
+    const mistake = /as\s+in\s+`(this\.total = [^`]+)`/.exec(machines)?.[1] ?? "";
     const wrong = program.replace("text += Buffer.from(chunk).toString()", mistake);
     // The documentation does not show the events of the run, so no shorter run is needed.
     const broken = wrong
       .replace("    this.total = Number(text);\n", "")
       .replace("simulate({", "simulate({ shrinkRuns: 0,");
-    const [, message = ""] = /would reject with\s+```\n([\s\S]*?)```/.exec(machines) ?? [];
+    const [, message = ""] = /would\s+reject\s+with\s+```\n([^]*?)```/.exec(machines) ?? [];
+    expect([mistake, message]).not.toContain("");
     expect(withoutNumbers(await simulationOf(broken, 4))).toContain(
       withoutNumbers(message.trimEnd()),
     );

@@ -92,7 +92,9 @@ class Reader {
     this.#folder = folder;
   }
 
-  async follow(tutorial: string): Promise<void> {
+  async follow(page: string): Promise<void> {
+    // A step can continue in the next line of its paragraph.
+    const tutorial = page.replaceAll(/(^```[^]*?^```)|(?<=\S)\n(?=\S)/gm, (_, code) => code ?? " ");
     for (const { index, groups = {} } of tutorial.matchAll(STEP)) {
       const { language, block, interrupt, terminal, command, output } = groups;
       this.#terminal = terminal ?? this.#terminal;
