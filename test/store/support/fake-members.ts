@@ -280,6 +280,7 @@ export class TestClient implements StoreCalls {
       return Promise.reject(rejection("RAFT_ABORTED", `${name}: aborted`));
     return new Promise((resolve, reject) => {
       let isSent = false;
+      let repeat: Timer | undefined;
       const fail = (code: RaftErrorCode): void => {
         cleanUp();
         reject(new RaftError(code, `${name} failed`, { outcome: isSent ? "unknown" : "rejected" }));
@@ -291,6 +292,7 @@ export class TestClient implements StoreCalls {
       const ignore = signal && onAbort(signal, () => fail("RAFT_ABORTED"));
       const cleanUp = (): void => {
         timer?.cancel();
+        repeat?.cancel();
         ignore?.();
         this.#pending.delete(fail);
       };
@@ -318,6 +320,9 @@ export class TestClient implements StoreCalls {
         if (fate === "done") answer();
         if (fate === "unanswered") execute().catch(() => undefined);
         if (fate === "late") this.#members.late.push(answer);
+        // The wait for a lock has no time limit. A real client notices the silence, and asks again.
+        if (fate !== "done" && name === "request")
+          repeat = this.clock.setTimer(TIMEOUT_MS, () => this.#members.whenLed(arrive));
       };
       clock.setTimer(LATENCY_MS, () => this.#members.whenLed(arrive));
     });
