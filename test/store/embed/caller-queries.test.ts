@@ -12,6 +12,7 @@ import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { greed, library, libraryIn } from "./books.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
+import { makeLeader } from "../../support/leadership.ts";
 
 const mine = libraryIn("caller");
 const OFTEN = { snapshot: { everyEntries: 10, keepEntries: 1 } };
@@ -247,8 +248,12 @@ test("store rule 401: a member replaces its files while its service sends querie
 test("store rule 402: a second process of a folder sends its queries to that folder's member, also after a write", async () => {
   const { optionsOf } = await threeMembers();
   const optionsFor = (n: number) => ({ ...optionsOf(n), machines: [libraryIn(`n${n}`)] });
-  const [first] = await Promise.all([1, 2, 3].map((n) => open(optionsFor(n))));
-  await first?.transferLeadership("n1");
+  const [first] = await Promise.all([
+    open(optionsFor(1)),
+    open(optionsFor(2)),
+    open(optionsFor(3)),
+  ]);
+  await makeLeader(first, "n1");
   const second = await open(optionsFor(2));
 
   await second.use(mine).add(1);

@@ -12,6 +12,7 @@ import { addressFor } from "../../../src/raft/service/identity.ts";
 import { settingsOf } from "../../../src/store/embed/options.ts";
 import { freePorts, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, start } from "./members.ts";
+import { makeLeader } from "../../support/leadership.ts";
 
 /** Returns the options of six instances, each with a folder and a port of its own. */
 async function instances() {
@@ -138,7 +139,7 @@ describe("discover (embedding rule 30)", () => {
     const [db, leaving] = all as [Embedded, Embedded];
     await found();
     for (let n = 0; n < 80; n += 1) await db.put(`large/${n}`, randomBytes(160_000));
-    await db.transferLeadership(db.member.id);
+    await makeLeader(db, db.member.id);
     const folder = join(optionsOf(0).data, "state");
     const [largest = ""] = readdirSync(folder)
       .flatMap((name) => (name.endsWith(".ldb") ? join(folder, name) : []))

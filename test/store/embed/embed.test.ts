@@ -11,6 +11,7 @@ import { freePorts, occupy, temporaryFolder } from "../../tools/cli/support.ts";
 import { manualSystemTime } from "../../support/strangers.ts";
 import { certificate } from "../../raft/transport/fixtures.ts";
 import { ask, Lines, start, threeMembers } from "./members.ts";
+import { makeLeader } from "../../support/leadership.ts";
 
 describe("the member of a folder (embedding rule 12)", () => {
   test("its status, readiness and metrics are available with and without the member @slow", async () => {
@@ -230,7 +231,7 @@ test("close stops workers, releases locks and hands over the leadership (embeddi
     start(optionsOf(2)),
     start(optionsOf(3)),
   ]);
-  await first.transferLeadership("n1");
+  await makeLeader(first, "n1");
   await first.lock("report").acquire();
   const working = first.queue("mail").work(() => undefined);
   const { currentTerm } = await first.member.status();

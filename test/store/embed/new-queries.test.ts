@@ -4,6 +4,7 @@
 import { expect, test } from "vitest";
 import { defineMachine, table, workflow } from "../../../src/index.ts";
 import { start, threeMembers } from "./members.ts";
+import { makeLeader } from "../../support/leadership.ts";
 
 const tables = {
   counts: table<number>(),
@@ -52,7 +53,7 @@ async function duringDeployment(version?: number) {
     start({ ...patient(2), machines: [old] }),
     start(fresh),
   ]);
-  await before.transferLeadership("n1");
+  await makeLeader(before, "n1");
   // The write moves the client to the leader.
   await Promise.all([db.use(old).set(0), before.use(old).set(0), db.ready()]);
   return { before, db, shop, fresh };

@@ -9,6 +9,7 @@ import type { RaftError } from "../../../src/index.ts";
 import { Program, temporaryFolder } from "../../tools/cli/support.ts";
 import { run } from "./application.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
+import { makeLeader } from "../../support/leadership.ts";
 
 function block(durationMs: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, durationMs);
@@ -31,7 +32,7 @@ test("a service that blocks its event loop for 3 s keeps the leadership, its loc
   });
   const db = await start({ ...optionsOf(1), thread: true, electionTimeoutMs: 1000 });
   await Promise.all(others.map((other) => other.shows(/follows|leader in/)));
-  await db.transferLeadership("n1");
+  await makeLeader(db, "n1");
   await db.ready();
   const lock = await db.lock("report").acquire();
   const { currentTerm } = await db.member.status();

@@ -16,6 +16,7 @@ import {
   temporaryFolder,
 } from "../../tools/cli/support.ts";
 import { seed } from "../../support/seed.ts";
+import { makeLeader } from "../../support/leadership.ts";
 
 vi.setConfig({ testTimeout: 600_000 });
 
@@ -196,7 +197,7 @@ test("a duplicate holds the new instance, a rollback rebuilds nothing, and an in
   for (const release of [1, 2])
     for (const id of IDS) {
       await restart(id, release);
-      await db.transferLeadership(id);
+      await makeLeader(db, id);
       await users.put(`${release}${id}`, { ...userOf(0), email: `${release}${id}` });
       expect(await statesIn(db)).toEqual(READY);
     }

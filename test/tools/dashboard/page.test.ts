@@ -118,7 +118,13 @@ test("the page shows the members of any state machine, and leaves out what only 
   await using n1 = await RaftNode.start(optionsOf("n1"));
   await using n2 = await RaftNode.start({ ...optionsOf("n2"), onClient: undefined });
   await n2.ready();
-  if (n1.status().role === "leader") await n1.transferLeadership("n2");
+  // A leader abandons a transfer after an election timeout, and a busy machine can need longer.
+  await expect
+    .poll(async () => {
+      if (n1.status().role === "leader") await n1.transferLeadership("n2");
+      return n2.status().role;
+    })
+    .toBe("leader");
   const link = await linkOf(new Program("dashboard", "--allow-changes", "--endpoints", address));
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());

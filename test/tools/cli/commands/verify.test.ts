@@ -12,6 +12,7 @@ import { Client } from "../../../../src/store/client/client.ts";
 import { MemberClient } from "../../../../src/raft/client/index.ts";
 import { readBackup } from "../../../../src/raft/storage/backup-file.ts";
 import { freePorts, PATIENCE_MS, PROGRAM, QUICK, quorate, temporaryFolder } from "../support.ts";
+import { makeLeader } from "../../../support/leadership.ts";
 
 const KEYS = Array.from({ length: 2000 }, (_, at) => `user/${String(at).padStart(4, "0")}`);
 
@@ -123,7 +124,7 @@ test("a lost key is found, the member stops answering, and repair heals it, all 
   expect(await run("status")).toMatchObject({ code: 0 });
   await endLoad();
 
-  await client.transferLeadership("n2");
+  await makeLeader(client, "n2");
   expect((await client.get("user/1234"))?.value).toBe(9);
   const kept = (await readdir(join(folder, "n2"))).filter((name) => name.endsWith(".backup"));
   expect(repaired.stdout).toContain(kept[0]);
