@@ -83,7 +83,7 @@ export async function measureWith(
   return measuredOf(result, begin, end);
 }
 
-/** Runs a job on several processes at once, and adds their rates and failures. The other figures are those of the first one. */
+/** Runs a job on several processes at once. The rate, the failures and `serversMicros` count all of them, and the rest only the first one. */
 export async function measureWithAll(
   loads: readonly Child[],
   serverPids: readonly number[],
@@ -93,6 +93,9 @@ export async function measureWithAll(
   return all.reduce((total, { perSecond, failed, failure }) => ({
     ...total,
     perSecond: total.perSecond + perSecond,
+    serversMicros:
+      total.serversMicros &&
+      (total.serversMicros * total.perSecond) / (total.perSecond + perSecond),
     failed: total.failed + failed,
     failure: total.failure ?? failure,
   }));

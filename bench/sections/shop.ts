@@ -67,7 +67,7 @@ export async function measureShopCommands(run: Run, clusters: Clusters): Promise
 
 /**
  * Three instances next to the leader send queries and commands. The leader's share is measured with few commands, minus a run with only
- * those. Many commands cannot be subtracted, because they form larger batches on a busy machine. So their figure is the rate of the queries.
+ * those. Many commands cannot be subtracted, because they form larger batches on a busy machine. So their processor time counts as that of the queries.
  */
 export async function measureShopMixed(run: Run, clusters: Clusters): Promise<void> {
   const { systems: all, load } = await sharedShops(run, clusters);
@@ -79,14 +79,14 @@ export async function measureShopMixed(run: Run, clusters: Clusters): Promise<vo
     const { perSecond } = await run.measure(system, { shop: "command", concurrency: 64 });
     capacity = Math.min(capacity, perSecond);
   }
-  /** Returns the rate of the queries, and the processor time of all instances and of the leader. */
+  /** Returns the figures of the queries, and the processor time of all instances and of the leader. */
   const measure = async (system: EmbeddedShop, shop: "list" | "join" | "nothing", rate: number) => {
     const groups = [system.pids, [system.leader.pid]];
     const before = groups.map(cpuMicrosOf);
     const job = { shop, concurrency: 8, warmUpMs: 0, commandsPerSecond: rate / 3 };
-    const { perSecond } = await run.measure(othersOf(system), job);
+    const { perSecond, serversMicros } = await run.measure(othersOf(system), job);
     const [total = 0, leader = 0] = groups.map((pids, at) => cpuMicrosOf(pids) - (before[at] ?? 0));
-    return { perSecond, total, leader };
+    return { perSecond, serversMicros, total, leader };
   };
   for (const system of systems)
     for (const shop of ["list", "join"] as const)
@@ -101,8 +101,9 @@ export async function measureShopMixed(run: Run, clusters: Clusters): Promise<vo
         run.record(system, { what: `${shop}: % of the CPU on the leader`, load }, share);
     }
     for (const shop of ["list", "join"] as const) {
-      const { perSecond } = await measure(system, shop, capacity / 2);
+      const { perSecond, serversMicros } = await measure(system, shop, capacity / 2);
       run.record(system, { what: `${shop}: per second, next to many commands`, load }, perSecond);
+      run.record(system, { what: `${shop}: CPU in µs, with those commands`, load }, serversMicros);
     }
   });
 }
