@@ -47,6 +47,8 @@ export class CommandLoad {
   readonly waitingBytes: Shares = new Shares();
   /** Total weight of the commands on their way through the log. */
   logged = 0;
+  /** Number of urgent commands that run. They ignore the window. */
+  urgent = 0;
   isTurnDue = false;
   readonly shedder: Shedder = new Shedder();
   /** The queues with waiting commands, in the order of their turns. */
@@ -88,7 +90,9 @@ export class CommandLoad {
     const tookMs = now - loggedAt;
     // The window cannot be what has slowed down so few commands.
     const isLight = this.queues.size === 0 && this.logged <= this.#minWindow;
-    const isSmallest = this.#window === this.#minWindow && this.logged - weight <= this.#window;
+    // Small commands that have passed large ones can be the cause, even with the smallest window.
+    const havePassed = this.logged - this.urgent - weight > this.#window;
+    const isSmallest = this.#window === this.#minWindow && !havePassed;
     if (isLight || isSmallest || tookMs < this.#baseMs) this.#baseMs = tookMs;
     if (isLight) return;
     // Even without an overload, a command can wait for two earlier writes of the log.
@@ -110,6 +114,7 @@ export class CommandQueue {
   readonly #waiting = new Map<number, { command: Uint8Array; patience: Patience }>();
   readonly #running = new Map<number, number>();
   readonly #logged = new Map<number, { at: number; weight: number }>();
+  readonly #urgent = new Set<number>();
 
   constructor(load: CommandLoad, clock: Clock, bounds: Bounds, owner: Owner) {
     this.#load = load;
@@ -168,6 +173,7 @@ export class CommandQueue {
       load.logged -= logged.weight;
       this.#logged.delete(id);
     }
+    if (this.#urgent.delete(id)) load.urgent -= 1;
     load.runningBytes -= this.#running.get(id) ?? 0;
     if (this.#running.delete(id)) load.running -= logged?.weight ?? 1;
     if (load.queues.size === 0 || load.isTurnDue) return;
@@ -213,6 +219,10 @@ export class CommandQueue {
       this.#running.set(id, command.length);
       this.#load.running += 1;
       this.#load.runningBytes += command.length;
+    }
+    if (patience.patienceMs === URGENT) {
+      this.#urgent.add(id);
+      this.#load.urgent += 1;
     }
     this.#owner.run(command, id, patience);
   }

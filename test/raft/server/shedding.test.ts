@@ -4,13 +4,14 @@
 import { expect, onTestFinished, test } from "vitest";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import { CommandLoad } from "../../../src/raft/server/command-queue.ts";
+import { URGENT } from "../../../src/raft/protocol/requests.ts";
+import { CommandLoad, CommandQueue } from "../../../src/raft/server/command-queue.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { PATIENCE } from "../../../src/raft/util/load-shedding.ts";
 import { Scans } from "../../../src/store/member/scans.ts";
 import { Cluster, type JournalOptions } from "../../support/cluster.ts";
-import type { ManualClock } from "../../support/manual-clock.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
 import {
   CLIENTS,
   COST_MS,
@@ -192,6 +193,26 @@ test("store rule 321: the window of the log grows again if each command is slow 
 
   load.logged = 1000;
   expect(load.isLogFullFor("small")).toBe(false);
+});
+
+test("store rule 321: urgent commands do not keep the window of the log small if the disk is slow", async () => {
+  const [clock, load] = [new ManualClock(), new CommandLoad(BOUNDS)];
+  let [lastId, refused] = [0, 0];
+  const queue: CommandQueue = new CommandQueue(load, clock, BOUNDS, {
+    run(_, id) {
+      queue.onLogged(id, 1);
+      clock.setTimer(400, () => queue.onEnd(id, true));
+    },
+    fail: () => (refused += 1),
+  });
+
+  for (let round = 0; round < 200; round += 1) {
+    for (const patienceMs of [URGENT, TIMEOUT_MS])
+      queue.add(Uint8Array.of(1), (lastId += 1), { since: clock.now(), patienceMs });
+    await clock.advance(50);
+  }
+
+  expect([refused, load.queues.size]).toEqual([0, 0]);
 });
 
 test("store rule 321: one slow command does not shrink the window of an idle member", () => {
