@@ -9,11 +9,13 @@ import { isPlainObject } from "../../protocol/plain-data.ts";
 /** Number of objects after which the search inside an error ends. It is far above the number of steps in a journal. */
 const MAX_SEARCHED = 100_000;
 
-const errors = new WeakSet<object>();
+/** All copies of this module share the marked errors, because only one of them listens. Under tsx, `embed` loads a second copy. */
+const ERRORS = Symbol.for("quorate.survivable");
+const shared = globalThis as { [ERRORS]?: WeakSet<object> };
 
 /** Marks an error and returns it. A process with its own listener for unhandled rejections decides for itself. */
 export function survivable(error: Error): Error {
-  errors.add(error);
+  (shared[ERRORS] ??= new WeakSet()).add(error);
   if (process.listenerCount("unhandledRejection") === 0)
     process.on("unhandledRejection", onUnhandled);
   return error;
@@ -47,7 +49,7 @@ function isContainer(value: unknown): value is object {
 
 function onUnhandled(reason: unknown): void {
   if (process.listenerCount("unhandledRejection") > 1) return;
-  if (errorsIn(reason).some((each) => errors.has(each as object))) return;
+  if (errorsIn(reason).some((each) => shared[ERRORS]?.has(each as object))) return;
   // Node treats any other rejection as if this listener had never existed.
   process.off("unhandledRejection", onUnhandled);
   void Promise.reject(reason);
