@@ -10,7 +10,7 @@ import type { RaftError } from "../errors.ts";
 import { URGENT } from "../protocol/requests.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { atLimit, type Bounds } from "../util/bounds.ts";
-import { Shares, SHED, Shedder, type Patience } from "../util/load-shedding.ts";
+import { isSpared, Shares, SHED, Shedder, type Patience } from "../util/load-shedding.ts";
 
 /** A command counts as large from this part of `Bounds.runningBytes` on: 1 KiB by default. */
 const LARGE_PART = 1 / 4096;
@@ -27,11 +27,11 @@ const MIN_PART = 1 / 64;
 /** A command counts once in the window for this many writes, because writes that share a command are cheap. */
 const WRITES_PER_WEIGHT = 8;
 
-/** Each such part of `Bounds.runningBytes` that large commands use gives the small ones a further place: 4 KiB by default. */
-const PLACE_PART = 4 * LARGE_PART;
+/** A command costs as much as this part of `Bounds.runningBytes`, in addition to its size: 4 KiB by default. */
+const OVERHEAD_PART = 4 * LARGE_PART;
 
-/** Maximum number of such places, as a multiple of the window. A small command can be slow, too. */
-const PLACES_PER_WINDOW = 8;
+/** Minimum part of a turn that a command uses. A small command can be slow, too. */
+const MIN_COST = 1 / 8;
 
 /** The connection to which a queue belongs. */
 interface Owner {
@@ -41,14 +41,12 @@ interface Owner {
 
 /** The commands of all connections of a member. */
 export class CommandLoad {
-  /** Total weight and size of the large commands that run. */
-  running = 0;
   runningBytes = 0;
+  /** Number and size of the commands that wait. */
+  waiting = 0;
   readonly waitingBytes: Shares = new Shares();
   /** Total weight of the commands on their way through the log. */
   logged = 0;
-  /** Number of urgent commands that run. They ignore the window. */
-  urgent = 0;
   isTurnDue = false;
   readonly shedder: Shedder = new Shedder();
   /** The queues with waiting commands, in the order of their turns. */
@@ -59,23 +57,14 @@ export class CommandLoad {
   /** Time that a command takes if few others are in the log. */
   #baseMs = 0;
   #shrunkAt = -Infinity;
-  readonly #bytesPerPlace: number;
 
-  constructor({ loggedCommands, runningBytes }: Bounds) {
-    this.#bytesPerPlace = PLACE_PART * runningBytes;
+  constructor({ loggedCommands }: Bounds) {
     this.#window = loggedCommands;
     this.#minWindow = Math.ceil(MIN_PART * loggedCommands);
   }
 
-  /**
-   * Returns whether the log has no room for a command of this kind. Large commands are slow, so they shrink the window to a few places.
-   * If they use half of these, the small ones get further places, because they cost little and would starve if they had to take turns.
-   */
-  isLogFullFor(kind: "large" | "small"): boolean {
-    const mayPass = kind === "small" && 2 * this.running >= this.#window;
-    const places = Math.floor(this.runningBytes / this.#bytesPerPlace);
-    const extra = mayPass ? Math.min(places, PLACES_PER_WINDOW * this.#window) : 0;
-    return atLimit("loggedCommands", this.logged >= this.#window + extra);
+  get isLogFull(): boolean {
+    return atLimit("loggedCommands", this.logged >= this.#window);
   }
 
   /** The weight at which the turn of a queue ends. All queues have had one when a quarter of the window is used. */
@@ -90,10 +79,7 @@ export class CommandLoad {
     const tookMs = now - loggedAt;
     // The window cannot be what has slowed down so few commands.
     const isLight = this.queues.size === 0 && this.logged <= this.#minWindow;
-    // Small commands that have passed large ones can be the cause, even with the smallest window.
-    const havePassed = this.logged - this.urgent - weight > this.#window;
-    const isSmallest = this.#window === this.#minWindow && !havePassed;
-    if (isLight || isSmallest || tookMs < this.#baseMs) this.#baseMs = tookMs;
+    if (isLight || tookMs < this.#baseMs || this.#window === this.#minWindow) this.#baseMs = tookMs;
     if (isLight) return;
     // Even without an overload, a command can wait for two earlier writes of the log.
     const share = Math.max(TARGET_MS, 4 * this.#baseMs) / tookMs;
@@ -114,7 +100,8 @@ export class CommandQueue {
   readonly #waiting = new Map<number, { command: Uint8Array; patience: Patience }>();
   readonly #running = new Map<number, number>();
   readonly #logged = new Map<number, { at: number; weight: number }>();
-  readonly #urgent = new Set<number>();
+  /** The used part of this queue's turn. The queue keeps its place until this reaches 1. */
+  #used = 0;
 
   constructor(load: CommandLoad, clock: Clock, bounds: Bounds, owner: Owner) {
     this.#load = load;
@@ -127,8 +114,7 @@ export class CommandQueue {
   add(command: Uint8Array, id: number, patience: Patience): boolean {
     const load = this.#load;
     const isCrowded = load.runningBytes >= this.#bounds.runningBytes || load.queues.size > 0;
-    const isBehind =
-      patience.patienceMs !== URGENT && (this.#waiting.size > 0 || this.#lacksRoomFor(command));
+    const isBehind = patience.patienceMs !== URGENT && (this.#waiting.size > 0 || load.isLogFull);
     if (!isBehind && !(isCrowded && this.#isLarge(command))) {
       this.#start(command, id, patience);
       return true;
@@ -137,6 +123,7 @@ export class CommandQueue {
     const isFull = 4 * bytes.of(this) >= limit || bytes.isFullFor(this, limit);
     if (atLimit("waitingCommandBytes", isFull)) return false;
     this.#waiting.set(id, { command, patience });
+    load.waiting += 1;
     bytes.add(this, command.length);
     load.queues.add(this);
     return true;
@@ -148,7 +135,8 @@ export class CommandQueue {
     if (command === undefined) return false;
     this.#waiting.delete(id);
     this.#load.waitingBytes.add(this, -command.length);
-    if (this.#waiting.size === 0) this.#load.queues.delete(this);
+    this.#load.waiting -= 1;
+    if (this.#waiting.size === 0) this.#endTurn();
     return true;
   }
 
@@ -161,7 +149,6 @@ export class CommandQueue {
     const weight = 1 + Math.floor(writes / WRITES_PER_WEIGHT);
     this.#logged.set(id, { at: this.#clock.now(), weight });
     this.#load.logged += weight;
-    if (this.#running.has(id)) this.#load.running += weight - 1;
   }
 
   /** Must be called when a command that has run has its result or has failed. */
@@ -173,9 +160,8 @@ export class CommandQueue {
       load.logged -= logged.weight;
       this.#logged.delete(id);
     }
-    if (this.#urgent.delete(id)) load.urgent -= 1;
     load.runningBytes -= this.#running.get(id) ?? 0;
-    if (this.#running.delete(id)) load.running -= logged?.weight ?? 1;
+    this.#running.delete(id);
     if (load.queues.size === 0 || load.isTurnDue) return;
     load.isTurnDue = true;
     // Not at once, because a command can fail while it starts.
@@ -198,37 +184,45 @@ export class CommandQueue {
     const load = this.#load;
     // The loop comes back to a queue that it has added again.
     for (const queue of load.queues) {
-      if (load.isLogFullFor("small")) return;
+      if (load.isLogFull) return;
       const isFull = atLimit("runningBytes", load.runningBytes >= this.#bounds.runningBytes);
-      const { size } = queue.#waiting;
       let room = isFull ? 0 : TURN_PART * this.#bounds.runningBytes;
       const end = load.logged + load.turnWeight;
       for (const [id, { command, patience }] of queue.#waiting) {
-        const isTurnOver = load.logged >= end || (room <= 0 && this.#isLarge(command));
-        if (isTurnOver || this.#lacksRoomFor(command)) break;
+        const isUsedUp = queue.#used >= 1 && load.logged >= end;
+        if (load.isLogFull || isUsedUp || (room <= 0 && this.#isLarge(command))) break;
         room -= command.length;
+        queue.#used += this.#costOf(command, patience);
         queue.withdraw(id);
         queue.#start(command, id, patience);
       }
-      if (queue.#waiting.size < size && load.queues.delete(queue)) load.queues.add(queue);
+      if (queue.#used >= 1) queue.#endTurn();
     }
+  }
+
+  /**
+   * Returns the part of a turn that a waiting command uses. A turn is worth an average command, so that small ones keep up with a flood of
+   * large ones, as in deficit round robin (Shreedhar and Varghese, 1996). A sender whose commands are being refused is a part of the flood.
+   */
+  #costOf({ length }: Uint8Array, patience: Patience): number {
+    if (!isSpared(patience)) return 1;
+    const { waiting, waitingBytes } = this.#load;
+    const bytes = length + OVERHEAD_PART * this.#bounds.runningBytes;
+    return Math.max(MIN_COST, bytes / (waitingBytes.total / waiting));
+  }
+
+  #endTurn(): void {
+    this.#used = 0;
+    this.#load.queues.delete(this);
+    if (this.#waiting.size > 0) this.#load.queues.add(this);
   }
 
   #start(command: Uint8Array, id: number, patience: Patience): void {
     if (this.#isLarge(command)) {
       this.#running.set(id, command.length);
-      this.#load.running += 1;
       this.#load.runningBytes += command.length;
     }
-    if (patience.patienceMs === URGENT) {
-      this.#urgent.add(id);
-      this.#load.urgent += 1;
-    }
     this.#owner.run(command, id, patience);
-  }
-
-  #lacksRoomFor(command: Uint8Array): boolean {
-    return this.#load.isLogFullFor(this.#isLarge(command) ? "large" : "small");
   }
 
   #isLarge({ length }: Uint8Array): boolean {

@@ -49,6 +49,11 @@ const SEARCH_MS = 20;
 /** Maximum number of calls that one search refuses. Refusing a long queue at once would hold up heartbeats. */
 const MAX_REFUSALS = 1024;
 
+/** Returns whether the sender of a call is known, and has had no refusal lately. */
+export function isSpared({ since, patienceMs, sender }: Patience): boolean {
+  return sender !== undefined && since > sender.refusedAt + patienceMs;
+}
+
 /** Decides which calls of one queue are refused. */
 export class Shedder {
   /** When the first refused call of the last overload began to wait. */
@@ -73,8 +78,9 @@ export class Shedder {
   }
 
   /** Returns the time in milliseconds for which a call may wait. */
-  limitMs({ since, patienceMs, sender }: Patience): number {
-    if (sender !== undefined && since > sender.refusedAt + patienceMs) return patienceMs;
+  limitMs(call: Patience): number {
+    const { since, patienceMs } = call;
+    if (isSpared(call)) return patienceMs;
     const isLasting = this.#refusedAt - this.#overloadedSince >= patienceMs;
     return isLasting && !this.#isOverAt(since) ? Math.min(BRIEF_MS, patienceMs / 2) : patienceMs;
   }

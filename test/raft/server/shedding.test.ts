@@ -133,18 +133,21 @@ const costBySize = (time: ManualClock): Partial<StateMachine> => ({
   },
 });
 
-test("store rule 323: a flood of large commands refuses none of a client that sends more, but small ones", async () => {
-  const { clock, clientOf } = await start(costBySize, CLIENTS);
-  const [large, small] = [new Uint8Array(LARGE_BYTES), Uint8Array.of(1)];
+test.each([1, 1100, 4000])(
+  "store rule 323: a flood of large commands refuses none of a client that sends more, but only of %i bytes",
+  async (bytes) => {
+    const { clock, clientOf } = await start(costBySize, CLIENTS);
+    const [large, small] = [new Uint8Array(LARGE_BYTES), new Uint8Array(bytes)];
 
-  const refused = await refusalsOfQuiet(
-    clock,
-    (client, at) => clientOf(client).propose(at < 0 ? small : large),
-    Array.from({ length: 200 }, (_, at) => 30 * at),
-  );
+    const refused = await refusalsOfQuiet(
+      clock,
+      (client, at) => clientOf(client).propose(at < 0 ? small : large),
+      Array.from({ length: 200 }, (_, at) => 30 * at),
+    );
 
-  expect(refused).toBe(0);
-});
+    expect(refused).toBe(0);
+  },
+);
 
 test("store rule 323: a flood of small commands refuses no large one of a quiet client", async () => {
   const { clock, clientOf } = await start(
@@ -159,6 +162,25 @@ test("store rule 323: a flood of small commands refuses no large one of a quiet 
 
   expect(refused).toBe(0);
 });
+
+test.each([1, 4, 7])(
+  "store rule 323: a flood of large commands from %i clients and of slow, small ones from the others refuses none of a quiet client",
+  async (count) => {
+    const { clock, clientOf } = await start(
+      (time) => ({ apply: (all) => after(time, COST_MS * all.length, [...all].fill(0 as never)) }),
+      CLIENTS,
+    );
+    const [large, small] = [new Uint8Array(2 * LARGE_BYTES), Uint8Array.of(1)];
+
+    const refused = await refusalsOfQuiet(
+      clock,
+      (client, at) => clientOf(client).propose(at < 0 || client < count ? large : small),
+      Array.from({ length: 14 }, (_, at) => 500 * at),
+    );
+
+    expect(refused).toBe(0);
+  },
+);
 
 test("store rule 323: small commands that pass large ones cannot fill the log, although they are as slow", async () => {
   let most = 0;
@@ -187,12 +209,12 @@ test("store rule 321: the window of the log grows again if each command is slow 
   load.queues.add({} as never);
 
   for (let round = 0; round < 20; round += 1) {
-    while (!load.isLogFullFor("small")) load.logged += 1;
+    while (!load.isLogFull) load.logged += 1;
     for (; load.logged > 0; load.logged -= 1) load.onApplied(400 * round, 400 * (round + 1), 1);
   }
 
   load.logged = 1000;
-  expect(load.isLogFullFor("small")).toBe(false);
+  expect(load.isLogFull).toBe(false);
 });
 
 test("store rule 321: urgent commands do not keep the window of the log small if the disk is slow", async () => {
@@ -222,5 +244,5 @@ test("store rule 321: one slow command does not shrink the window of an idle mem
   load.onApplied(0, 250, 1);
 
   load.logged = 200;
-  expect(load.isLogFullFor("small")).toBe(false);
+  expect(load.isLogFull).toBe(false);
 });
