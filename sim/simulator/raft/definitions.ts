@@ -8,6 +8,8 @@
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { withClients } from "../../../src/raft/client/index.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
+import type { Clock } from "../../../src/raft/interfaces/clock.ts";
+import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
 import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import type { Machine } from "../../../src/raft/json/machine.ts";
@@ -36,12 +38,24 @@ import { DirectWorkload, type DirectCall, type Send } from "./workload.ts";
 /** A command as `apply` has seen it. */
 type Row = readonly [id: number, index: number, version: number];
 
+interface State {
+  /** Values that a snapshot encodes in ways of their own. In some seeds, they fill its first slice. */
+  readonly padding: readonly unknown[];
+  readonly rows: Row[];
+  /** A second path to `rows`, through which commands write. A snapshot must keep the two one object. */
+  paths?: Map<string, Row[]>;
+}
+
 const NAME = "rows";
 /** The ids of the rows that `upgrade` and the broken code add. */
 const [UPGRADED, BROKEN] = [-1, -2];
+/** The message with which some attempts of `upgrade` throw, after they have changed the state. */
+const BAD_UPGRADE = "a bug of upgrade";
 /** The member that has broken code in half of the seeds, until a crash at this time. It is too early for a majority to go on without the others. */
 const [BROKEN_SLOT, MENDED_AT_MS] = [1, 5000];
 const MAX_BURST = 8;
+/** Time in milliseconds that each step of a snapshot, a comparison or a batch takes in a seed with slices. */
+const STEP_MS = 10;
 
 export function generateForDefinitions(seed: number, options: GenerateOptions): Schedule {
   const {
@@ -86,6 +100,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       codeFor(definitionOf(schedule, isBroken), place, this.#ghost),
     );
     this.#machines.set(slot, stateMachine.machine);
+    if (hasSlices(schedule)) slowDown(stateMachine.extension?.supervised as Supervised);
     return withClients(stateMachine, { clock }) as ApplicationMember;
   }
 
@@ -121,12 +136,14 @@ export class DefinitionsApplication implements Application<DirectCall> {
       onReturn: () => undefined,
       checkEnd: (_, settled) => {
         const machines = settled.flatMap((slot) => this.#machines.get(slot) ?? []);
-        const isReleased = machines.filter(({ newest }) => newest === 2).length === nodes;
+        const able = machines.filter(
+          (each) => each.newest === 2 && each.failedUpgrade !== BAD_UPGRADE,
+        );
         for (const { state, doubt, version } of machines) {
-          this.#check("a member at the end", state.value as Row[], this.#rows.length);
+          this.#check("a member at the end", (state.value as State).rows, this.#rows.length);
           if (doubt !== undefined)
             this.#report("members-converge", `a member is still in doubt: ${doubt}`);
-          if (isReleased && version !== 2)
+          if (able.length === nodes && version !== 2)
             this.#report("members-converge", "all members have version 2, but it is not in force");
         }
       },
@@ -173,7 +190,8 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const minRows = kind === "local" ? member.ownRows : this.#rows.length;
     const who = `call ${id} on ${node.id}`;
     if (kind !== "write") {
-      const rows = (await calls.read(undefined, { signal, timeoutMs, consistency: kind })) as Row[];
+      const options = { signal, timeoutMs, consistency: kind };
+      const rows = (await calls.read((state: State) => state.rows, options)) as Row[];
       this.#check(who, rows, minRows);
       return { outcome: "ok", answer: `returns ${rows.length} rows` };
     }
@@ -224,26 +242,54 @@ function hasBrokenMember({ seed, nodes }: Schedule): boolean {
   return nodes >= 3 && seed % 2 === 0;
 }
 
-function definitionOf({ seed, operations }: Schedule, isBroken: boolean): AnyDefinition {
+function hasSlices({ seed }: Schedule): boolean {
+  return seed % 5 < 2;
+}
+
+/** Makes the machine's own work take time, so that other events come between its slices. */
+function slowDown(machine: Supervised): void {
+  const start = machine.start.bind(machine);
+  let workedMs = 0;
+  machine.start = ({ clock, ...host }) => {
+    const slow: Clock = {
+      now: () => clock.now() + (workedMs += STEP_MS),
+      defer: (callback) => void clock.setTimer(STEP_MS, callback),
+      soon: (callback) => clock.soon(callback),
+      setTimer: (delayMs, callback) => clock.setTimer(delayMs, callback),
+      wallTime: () => clock.wallTime(),
+    };
+    start({ ...host, clock: slow });
+  };
+}
+
+function definitionOf(schedule: Schedule, isBroken: boolean): AnyDefinition {
+  const { seed, operations } = schedule;
+  const zeros = hasSlices(schedule) ? Array.from({ length: 1100 }, () => 0) : [];
+  const initial: State = { padding: [new Date(0), Uint8Array.of(1), zeros, [...zeros]], rows: [] };
   const codeOf = (version: number): AnyDefinition => ({
     name: NAME,
     version,
-    initial: [],
-    apply(state, command, { index }) {
-      const id = command as number;
+    initial,
+    apply(given, command, { index }) {
+      const [state, id] = [given as State, command as number];
+      state.paths ??= new Map([[NAME, state.rows]]);
       // Only a comparison of the states can tell members apart that throw at the same command.
       const breaks = isBroken && id % 7 === 3 && id % 13 !== 5;
-      (state as Row[]).push([breaks ? BROKEN : id, index, version]);
+      state.paths.get(NAME)?.push([breaks ? BROKEN : id, index, version]);
       if (breaks) throw new TypeError("broken");
       // The calls of the liveness phase have higher ids.
       if (seed % 3 > 0 && id % 13 === 5 && id < operations.length)
         throw new TypeError("a bug of all members");
-      return state;
+      return state.rows;
     },
   });
   return {
     ...codeOf(2),
     previous: codeOf(1),
-    upgrade: (rows: Row[], { index }) => [...rows, [UPGRADED, index, 2]],
+    upgrade(state: State, { index }) {
+      state.rows.push([UPGRADED, index, 2]);
+      if (index % 4 === 0) throw new TypeError(BAD_UPGRADE);
+      return { ...state };
+    },
   };
 }
