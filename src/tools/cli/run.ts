@@ -11,7 +11,10 @@ type Declare = (command: Command) => void;
 export const COMMANDS: Readonly<
   Record<string, readonly [summary: string, () => Promise<Declare>]>
 > = {
-  start: ["run a cluster on this machine", async () => (await import("./commands/start.ts")).start],
+  start: [
+    "run a cluster on this machine, with a dashboard",
+    async () => (await import("./commands/start.ts")).start,
+  ],
   playground: [
     "write a page on which you can watch and disturb Raft in a browser",
     async () => (await import("./commands/playground.ts")).playground,
@@ -41,7 +44,7 @@ export const COMMANDS: Readonly<
     async () => (await import("./commands/status.ts")).status,
   ],
   found: [
-    "restore a backup as a new cluster, or found an empty one with the option discover",
+    "create a new cluster, empty or from a backup",
     async () => (await import("./commands/found.ts")).found,
   ],
   members: [
@@ -81,7 +84,7 @@ export const COMMANDS: Readonly<
     async () => (await import("./commands/verify.ts")).verify,
   ],
   repair: [
-    "give a member whose state is wrong that of the others",
+    "replace a member's wrong state with a copy from the others",
     async () => (await import("./commands/verify.ts")).repair,
   ],
   log: [
@@ -112,6 +115,14 @@ export const PROGRAMS: Readonly<Record<string, string>> = {
   bench: "measure writes, reads and failover, on this machine or in a running cluster",
 };
 
+/** The commands under each heading of the help. */
+const GROUPS: Readonly<Record<string, string>> = {
+  "Try Raft:": "start playground sim bench",
+  "Operate a cluster:":
+    "secret token found status dashboard members verify repair backup log report",
+  "Use the store:": "node http kv tables locks jobs schedules two-phase release export import",
+};
+
 const EPILOGUE = `
 "quorate help COMMAND" shows all options of a command.
 
@@ -120,7 +131,7 @@ Exit codes:
   1  failure, with an error code on standard error, or a negative result, such
      as a key that does not exist
   2  invalid arguments
-  3  the timeout has passed, and the change of the members continues
+  3  "quorate members" has timed out, and its change continues
   4  the member that "quorate node" runs was removed, or its data is a copy: do
      not restart it`;
 
@@ -152,12 +163,13 @@ export async function run(given: readonly string[]): Promise<number> {
     // Otherwise `quorate kv put KEY -v` would print the version and succeed.
     .enablePositionalOptions()
     .addHelpText("after", EPILOGUE);
-  for (const [name, [summary, load]] of Object.entries(COMMANDS)) {
-    const command = new Command(name).summary(summary);
-    if (name === args[0]) (await load())(command);
-    program.addCommand(command);
-  }
-  for (const [name, summary] of Object.entries(PROGRAMS)) program.command(name).summary(summary);
+  for (const [heading, names] of Object.entries(GROUPS))
+    for (const name of names.split(" ")) {
+      const [summary = "", load] = COMMANDS[name] ?? [PROGRAMS[name]];
+      const command = new Command(name).summary(summary).helpGroup(heading);
+      if (name === args[0]) (await load?.())?.(command);
+      program.addCommand(command);
+    }
   configure(program, []);
   if (args[0]?.startsWith("-") === false && !Object.hasOwn(COMMANDS, args[0]))
     throw new UsageError(unknown(program, args[0]));

@@ -11,6 +11,7 @@ import { asClient, clientSettings, peers } from "../../../src/tools/cli/argument
 import { describeFailure, exitCodeOf } from "../../../src/tools/cli/failures.ts";
 import { run } from "../../../src/tools/cli/run.ts";
 import { Program, PROGRAM, quorate } from "./support.ts";
+import { COMMANDS, PROGRAMS } from "../../../src/tools/cli/run.ts";
 
 const MEMBERS = "n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103";
 /** Some arguments are only refused after the member has created its storage. */
@@ -283,7 +284,8 @@ test("each command has a help page", async () => {
   expect(await quorate("help", "kv")).toEqual(await quorate("kv", "--help"));
   expect((await quorate("help", "kv", "put")).stdout).toMatch(/--ttl <MS>.*--endpoints <LIST>/s);
   const { stdout } = await quorate("--help");
-  for (const page of pages) expect(stdout).toContain(`\n  ${page} `);
+  for (const name of Object.keys({ ...COMMANDS, ...PROGRAMS }))
+    expect(stdout).toContain(`\n  ${name} `);
 });
 
 test("quorate fails if its standard output cannot be written @slow", ({ skip }) => {
