@@ -178,7 +178,7 @@ test("the store uses of Raft only public names, codecs, helpers, and exactly the
 
 test("Raft has no word of the store", () => {
   const words =
-    /\b(?:jobs|workflows?|embed(?:ded)?|two-phase|key-value store|for a lock|a release)\b|quorate\/kv/gi;
+    /\b(?:jobs|workflows?|embed(?:ded)?|two-phase|key-value store|kvStore|for a lock|a release)\b|quorate\/kv/gi;
   const wrong = sourcesIn("src/raft").flatMap(({ path, text }) =>
     (text.match(words) ?? []).map((word) => `${path}: ${word}`),
   );

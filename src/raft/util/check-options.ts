@@ -221,7 +221,7 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
 const MARK = "quorate.spread";
 
 /**
- * Options that belong together, and that a caller spreads into the options of a node: `{ ...options, ...kvStore() }`. A later
+ * Options that belong together, and that a caller spreads into the options of a node: `{ ...options, ...withClients(machine) }`. A later
  * property replaces an earlier one without a trace. So each group has a symbol of its own, which is spread with it.
  */
 export interface SpreadGroup {

@@ -90,7 +90,7 @@ export async function retry<Value>(
 /**
  * Returns the pause in milliseconds before a retry, after `waits` earlier pauses. It doubles each time, up to `maxMs`. `jitter` is from 0 to
  * below 1, and chooses between half of the pause and all of it, so that callers which failed together do not retry together. The replicated
- * state of the store depends on the exact result.
+ * state depends on the exact result.
  */
 export function backoffMs(baseMs: number, maxMs: number, waits: number, jitter: number): number {
   const half = Math.min(maxMs, baseMs * 2 ** Math.min(waits, 64)) / 2;

@@ -59,7 +59,7 @@ describe("reasons for which a write rejects at once", () => {
     const error = await failedWrite(transport.address ?? "");
 
     expect(error).toMatchObject({ code: "RAFT_HANDSHAKE_REFUSED", outcome: "rejected" });
-    expect(error.message).toContain("n1 serves no clients: start it with ...kvStore()");
+    expect(error.message).toContain("n1 serves no clients: start it with the option onClient");
   });
 
   test("a write rejects at once if the node belongs to another cluster", async () => {
