@@ -189,13 +189,13 @@ class Stream {
     const surplus = this.#end - broadcasts - 1;
     while (
       atLimit("broadcastsLength", this.#length > broadcastsLength) ||
-      atLimit("broadcasts", this.#firstWhole <= surplus)
+      this.#firstWhole <= surplus
     ) {
       const kept = this.#kept.get(this.#firstWhole++) as Kept;
       this.#length -= kept.lines?.length ?? 0;
       kept.lines = undefined;
     }
     this.#ids.delete(this.#kept.get(surplus)?.id ?? "");
-    this.#kept.delete(surplus);
+    atLimit("broadcasts", this.#kept.delete(surplus));
   }
 }

@@ -1,6 +1,8 @@
 /** Tests channels that are not durable under faults. `channels.test.ts` has what both kinds share. */
 
 import { expect, onTestFinished, test } from "vitest";
+import { limitsReached } from "../../../src/raft/util/bounds.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { take } from "../support/channels.ts";
 import { World } from "../support/world.ts";
 
@@ -95,4 +97,16 @@ test("store rule 189: a subscriber that is 8 MiB behind gets a gap, and that of 
     ["a"],
     ["b"],
   ]);
+});
+
+test("the leader counts a forgotten broadcast, also if it has dropped its messages before", async () => {
+  const usual = { ...STORE_BOUNDS };
+  onTestFinished(() => void Object.assign(STORE_BOUNDS, usual));
+  Object.assign(STORE_BOUNDS, { broadcasts: 3, broadcastsLength: 1 });
+  const { clock, publish } = await setUp();
+  const before = limitsReached.get("broadcasts") ?? 0;
+
+  for (const data of ["a", "b", "c"]) await clock.settle(publish(data));
+
+  expect(limitsReached.get("broadcasts")).toBe(before + 1);
 });
