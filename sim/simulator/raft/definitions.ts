@@ -29,6 +29,7 @@ import { SimClientLink } from "../network/client-link.ts";
 import type { ApplicationChecks } from "../safety/application-checks.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost } from "../safety/ghost.ts";
+import type { Action } from "../schedule/action.ts";
 import { withRollout } from "../schedule/deployment.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
 import { addressOf, type Schedule } from "../schedule/schedule.ts";
@@ -66,17 +67,19 @@ export function generateForDefinitions(seed: number, options: GenerateOptions): 
   const drawn = generateWith(seed, "default", { nodes, operationsPerSecond, durationMs });
   // The checks describe a single cluster.
   const faults = drawn.faults.filter(({ action }) => action.type !== "new-cluster");
-  const mend = {
-    id: Math.max(0, ...drawn.faults.map(({ id }) => id)) + 1,
-    when: { type: "at", atMs: MENDED_AT_MS },
-    action: { type: "crash", target: BROKEN_SLOT, downMs: 20 },
-  } as const;
+  let lastId = Math.max(0, ...drawn.faults.map(({ id }) => id));
+  const add = (atMs: number, action: Action) =>
+    faults.push({ id: ++lastId, when: { type: "at", atMs }, action });
+  if (hasBrokenMember(drawn)) {
+    add(MENDED_AT_MS, { type: "crash", target: BROKEN_SLOT, downMs: 20 });
+    if (breaksAtMs(drawn) > 0) add(breaksAtMs(drawn) - 100, { type: "transfer", to: BROKEN_SLOT });
+  }
   return withRollout({
     ...drawn,
     profile: "definitions",
     // The limits of the liveness phase count election timeouts, and a leader waits 10 seconds for a silent member.
     raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },
-    faults: hasBrokenMember(drawn) ? [...faults, mend] : faults,
+    faults,
   });
 }
 
@@ -94,8 +97,9 @@ export class DefinitionsApplication implements Application<DirectCall> {
 
   member(place: MemberPlace): ApplicationMember {
     const { schedule, slot, scheduler, clock } = place;
-    const isBroken =
+    const hasBrokenCode =
       hasBrokenMember(schedule) && slot === BROKEN_SLOT && scheduler.nowUs < 1000 * MENDED_AT_MS;
+    const isBroken = () => hasBrokenCode && scheduler.nowUs >= 1000 * breaksAtMs(schedule);
     const stateMachine = stateMachineOf(
       codeFor(definitionOf(schedule, isBroken), place, this.#ghost),
     );
@@ -242,6 +246,11 @@ function hasBrokenMember({ seed, nodes }: Schedule): boolean {
   return nodes >= 3 && seed % 2 === 0;
 }
 
+/** In half of its seeds, the broken code works until its member leads. */
+function breaksAtMs({ seed }: Schedule): number {
+  return seed % 4 === 0 ? MENDED_AT_MS / 2 : 0;
+}
+
 function hasSlices({ seed }: Schedule): boolean {
   return seed % 5 < 2;
 }
@@ -262,7 +271,7 @@ function slowDown(machine: Supervised): void {
   };
 }
 
-function definitionOf(schedule: Schedule, isBroken: boolean): AnyDefinition {
+function definitionOf(schedule: Schedule, isBroken: () => boolean): AnyDefinition {
   const { seed, operations } = schedule;
   const zeros = hasSlices(schedule) ? Array.from({ length: 1100 }, () => 0) : [];
   const initial: State = { padding: [new Date(0), Uint8Array.of(1), zeros, [...zeros]], rows: [] };
@@ -274,7 +283,7 @@ function definitionOf(schedule: Schedule, isBroken: boolean): AnyDefinition {
       const [state, id] = [given as State, command as number];
       state.paths ??= new Map([[NAME, state.rows]]);
       // Only a comparison of the states can tell members apart that throw at the same command.
-      const breaks = isBroken && id % 7 === 3 && id % 13 !== 5;
+      const breaks = isBroken() && id % 7 === 3 && id % 13 !== 5;
       state.paths.get(NAME)?.push([breaks ? BROKEN : id, index, version]);
       if (breaks) throw new TypeError("broken");
       // The calls of the liveness phase have higher ids.

@@ -9,9 +9,8 @@ import { Command } from "commander";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { asClient, clientSettings, peers } from "../../../src/tools/cli/arguments.ts";
 import { describeFailure, exitCodeOf } from "../../../src/tools/cli/failures.ts";
-import { run } from "../../../src/tools/cli/run.ts";
 import { Program, PROGRAM, quorate } from "./support.ts";
-import { COMMANDS, PROGRAMS } from "../../../src/tools/cli/run.ts";
+import { COMMANDS, PROGRAMS, run } from "../../../src/tools/cli/run.ts";
 
 const MEMBERS = "n1=127.0.0.1:7101,n2=127.0.0.1:7102,n3=127.0.0.1:7103";
 /** Some arguments are only refused after the member has created its storage. */
