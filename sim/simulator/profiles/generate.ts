@@ -4,6 +4,7 @@ import { generateForDefinitions } from "../raft/definitions.ts";
 import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
 import { withOtherOptions } from "../schedule/different-options.ts";
 import { generateForRaft, generateWith, type GenerateOptions } from "../schedule/generate.ts";
+import { withMissedChange } from "../schedule/generate-members.ts";
 import { generateForPlatform } from "../schedule/generate-platform.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
@@ -29,7 +30,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const isDrawn = profile === "default" && isFree && new Rng(seed, "generate kind").chance(80_000);
   if (profile === "stopwatch" || isDrawn) return generateDrills(seed, profile, options);
   const faults = profile === "indexes" ? "default" : profile;
-  const schedule = generateWith(seed, faults, options, withBasicFeatures);
+  const schedule = withMissedChange(generateWith(seed, faults, options, withBasicFeatures));
   if (profile === "calm") return schedule;
   const features = options.mayDeploy === false ? [hostile] : FURTHER_FEATURES;
   const planned = withFeatures(schedule, features);

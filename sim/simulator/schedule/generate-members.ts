@@ -3,8 +3,8 @@
  */
 
 import type { FaultContext } from "./patterns.ts";
-import type { Rng } from "../util/random.ts";
-import { MEMBER_EVENTS, type Fault, type When } from "./schedule.ts";
+import { Rng } from "../util/random.ts";
+import { MEMBER_EVENTS, type Fault, type Schedule, type When } from "./schedule.ts";
 import type { Action } from "./action.ts";
 
 type Draft = Omit<Fault, "id">;
@@ -219,6 +219,33 @@ export function drawCancelledJoint(
     { when: at(14), action: { type: "cancel-change" } },
   ];
   return drafts.map((draft, id) => ({ id, ...draft }));
+}
+
+/**
+ * A voter is down while another one is replaced, and the third loses its disk. It returns at a new address, and is cut off at first. It must
+ * find the new voter, although neither log says where the other is. In some seeds, these are the only faults, because restarts would help.
+ */
+export function withMissedChange(schedule: Schedule): Schedule {
+  const { seed, profile, nodes, raft, durationMs } = schedule;
+  const rng = new Rng(seed, "generate missed change");
+  if (profile !== "members" || nodes < 4 || !rng.chance(120_000)) return schedule;
+  const timeoutMs = raft.electionTimeoutMs ?? 500;
+  const order = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot));
+  const [target = 0, lost = 0, replaced = 0, by = 0] = order;
+  const forMs = rng.between(1, 8) * timeoutMs;
+  const at = (timeouts: number, action: Action): Draft => ({
+    when: { type: "at", atMs: timeouts * timeoutMs },
+    action,
+  });
+  const drafts = [
+    at(4, { type: "change-members", voters: setOf(order.slice(0, 3)), learners: 0, times: 1 }),
+    at(8, { type: "crash", target, downMs: durationMs }),
+    at(12, { type: "replace-member", target: replaced, by }),
+    at(16, { type: "replace-disk", target: lost, downMs: 1 }),
+    at(17, { type: "isolate", target, direction: "both", clients: false, forMs }),
+    at(17, { type: "move", target, downMs: 1 }),
+  ];
+  return { ...schedule, faults: drafts.map((draft, id) => ({ id, ...draft })) };
 }
 
 /** Recovers or restores the cluster, mostly at a step of a change. */
