@@ -43,6 +43,9 @@ const TTL_MS = 4000;
 /** The version of a build that only one member gets. */
 const CANARY = 9;
 
+/** The `key` of the program that uses the rows without their table. */
+const UNTYPED = 4;
+
 /** No fault causes these errors. */
 const UNEXPECTED = [undefined, "RAFT_INTERNAL", "RAFT_COMMAND_FAILED", "RAFT_INVALID_COMMAND"];
 
@@ -77,7 +80,8 @@ class MigrationChecks {
 export const migrations: Feature = {
   type: "migration",
   plan: withMigrations,
-  program: (process) => (process.variant === FORGER ? forge(process) : trade(process)),
+  program: (process) =>
+    (({ [FORGER]: forge, [UNTYPED]: rewrite })[process.variant] ?? trade)(process),
   checks: [MigrationChecks, PurseChecks],
 };
 
@@ -101,8 +105,16 @@ export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): readon
     if (key === KEYS.at(-1) && (runs += 1) > level - first && luck.chance(400_000))
       throw new Error("a bug");
   });
-  const wallet = walletOf({ hasSerials: luck.chance(500_000), isMigrated: level > 0 });
+  const wallet = walletOf({
+    hasSerials: luck.chance(500_000),
+    isMigrated: level > 0,
+  });
   return [{ ...mint, version: isNew && schedule.isCanary ? `${CANARY}` : undefined }, wallet];
+}
+
+/** Returns whether a run has the inputs that only some seeds of the profile `releases` get. */
+function hasExtras({ profile, seed }: Schedule): boolean {
+  return profile === "releases" && seed % 8 === 3;
 }
 
 function worthAt(level: number): number {
@@ -153,7 +165,11 @@ function withMigrations(given: Schedule): Schedule {
     limits: { indexRows: new Rng(seed, "generate migrations").pick([2, 8, 15]), ...limits },
     operations: [
       ...operations,
-      ...[0, 1, 2].map((key) => ({ ...program, key, id: firstId + key })),
+      ...[0, 1, 2, ...(hasExtras(schedule) ? [UNTYPED] : [])].map((key) => ({
+        ...program,
+        key,
+        id: firstId + key,
+      })),
     ],
   };
 }
@@ -193,6 +209,28 @@ async function* trade(process: Process): AsyncGenerator<Step, Step> {
     await pause(clock, rng.below(rng.pick([5, 500])), ending);
   }
   await Promise.all(calls);
+  return says("ends");
+}
+
+/** Makes untyped conditional writes, often enough to meet a pass. They only change `TWINS`, and the model says which ones must wait. */
+async function* rewrite({
+  store,
+  clock,
+  rng,
+  ending,
+  timeoutMs,
+}: Process): AsyncGenerator<Step, Step> {
+  const options = { timeoutMs: 100 };
+  yield says("begins");
+  for (const deadline = clock.now() + timeoutMs; clock.now() < deadline && !ending.aborted;) {
+    const key = COIN_PREFIX + rng.pick(rng.pick([TWINS, KEYS]));
+    const call = rng.chance(500_000)
+      ? store.compareAndSet(key, { type: "value", value: 1 }, rng.pick([1, 1, undefined]), options)
+      : store.transaction(async (tx) => {
+          if ((await tx.get(key)) === 1) tx.put(key, 1);
+        }, options);
+    await Promise.all([call.catch(ignoreFault), pause(clock, rng.below(30), ending)]);
+  }
   return says("ends");
 }
 

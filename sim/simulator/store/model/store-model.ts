@@ -575,6 +575,12 @@ export class StoreModel {
     const before = command.when.map(({ key }) => this.at(key, moment.index));
     const failedAt = command.when.findIndex(({ expected }, at) => !meets(expected, before[at]));
     const branch = failedAt === -1 ? "then" : "else";
+    for (const { key } of branch === "then" ? command.when : []) {
+      const name = this.#awaitedBy(key);
+      const puts = command.then.filter((each) => each.type === "put");
+      if (name && puts.some((each) => each.key === key && each.migration === undefined))
+        return { status: "violation", problem: "old-row", key, name, fields: [] };
+    }
     const { results, failedAt: refusedAt, cause } = this.#operateAll(command[branch], moment);
     if (isViolation(cause)) return cause;
     if (cause !== undefined) return { status: "aborted", branch, failedAt: refusedAt, cause };
@@ -676,7 +682,7 @@ export class StoreModel {
     const { key } = operation;
     const name = this.migrationsAt(key, index).at(-1) ?? "";
     const before = this.#rowAt(key, index);
-    const problem = problemWith(name, operation, before);
+    const problem = problemWith(name, operation, before, this.#awaitedBy(key) !== undefined);
     if (problem) return { status: "violation", problem, key, name, fields: [] };
     const former = this.ends.get(key);
     const { status, value } = outcomeOf(operation, before);
@@ -705,6 +711,15 @@ export class StoreModel {
     if (operation.type === "increment")
       return { status, previous: before, ...this.#restOf(key, time) };
     return operation.previous === true ? { status, previous: before } : OK;
+  }
+
+  /** Returns the last migration of a row's table if the row is old, and the pass has yet to reach it. */
+  #awaitedBy(key: string): string | undefined {
+    const name = this.migrationsAt(key, Infinity).at(-1);
+    const row = name && this.#rowAt(key, Infinity);
+    if (!row || row.migration === name) return undefined;
+    const { next } = this.passes[`${key.split("/", 2).join("/")}/${name}`] ?? { next: key };
+    return next !== undefined && key >= next ? name : undefined;
   }
 
   #rowAt(key: string, index: LogIndex): VersionedValue | undefined {
@@ -793,13 +808,18 @@ export function isDataOf(stored: StoredValue | undefined, data: unknown): boolea
 }
 
 /** Returns why an operation may not run in a table with this last migration. */
-function problemWith(name: string, operation: KeyOperation, row: VersionedValue | undefined) {
+function problemWith(
+  name: string,
+  operation: KeyOperation,
+  row: VersionedValue | undefined,
+  awaitsPass: boolean,
+) {
   if (operation.type === "increment" || operation.type === "append")
     return row && (row.migration ?? "") !== name ? "old-row" : undefined;
   if (operation.type !== "put" && operation.type !== "compare-and-set") return undefined;
-  return operation.value === undefined || (operation.migration ?? name) === name
-    ? undefined
-    : "migration";
+  if (operation.value === undefined || operation.migration === name) return undefined;
+  if (operation.migration !== undefined) return "migration";
+  return operation.type === "compare-and-set" && awaitsPass ? "old-row" : undefined;
 }
 
 function leaseIn(end: End | undefined): LogIndex | undefined {
