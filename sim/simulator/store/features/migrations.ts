@@ -108,6 +108,7 @@ export function mintFor(schedule: Schedule, clock: Clock, nowUs: number): readon
   const wallet = walletOf({
     hasSerials: luck.chance(500_000),
     isMigrated: level > 0,
+    isCounted: hasExtras(schedule),
   });
   return [{ ...mint, version: isNew && schedule.isCanary ? `${CANARY}` : undefined }, wallet];
 }

@@ -20,6 +20,8 @@ type Purse = { owner: string; notes: { worth: number; serial?: number | undefine
 interface Edits {
   readonly hasSerials: boolean;
   readonly isMigrated: boolean;
+  /** Whether the table has a second index, whose entries the migration keeps. */
+  readonly isCounted?: boolean;
 }
 
 export class PurseChecks {
@@ -51,7 +53,7 @@ export class PurseChecks {
   }
 }
 
-export function walletOf({ hasSerials, isMigrated }: Edits) {
+export function walletOf({ hasSerials, isMigrated, isCounted }: Edits) {
   const validate = (data: unknown): { value: Purse } => {
     const { owner, notes } = data as Purse;
     return {
@@ -62,7 +64,8 @@ export function walletOf({ hasSerials, isMigrated }: Edits) {
     };
   };
   const types = undefined as { input: Purse; output: Purse } | undefined;
-  const plain = table({ "~standard": { version: 1, validate, types } }).unique("byOwner", "owner");
+  const owned = table({ "~standard": { version: 1, validate, types } }).unique("byOwner", "owner");
+  const plain: typeof owned = isCounted ? owned.count("all") : owned;
   return defineMachine("wallet", {
     tables: {
       purses: isMigrated
