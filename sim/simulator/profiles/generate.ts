@@ -17,6 +17,7 @@ import { withFeatures } from "../store/features/plans.ts";
 import { rushes } from "../store/features/rushes.ts";
 import { Rng } from "../util/random.ts";
 import { crowds } from "../store/features/crowds.ts";
+import { delays } from "../store/features/delays.ts";
 import { migrations } from "../store/features/migrations.ts";
 import { generateForReleases } from "./releases.ts";
 
@@ -38,7 +39,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   if (options.mayDeploy === false) return varied;
   const limited = withSmallLimits(withQuotas(withVersions(varied)));
   const full = withOtherOptions(
-    withFeatures({ ...limited, profile }, [crowds, indexes, rushes, migrations]),
+    withFeatures({ ...limited, profile }, [crowds, indexes, rushes, migrations, delays]),
   );
   return faults === "default" ? withUpkeep(full) : full;
 }

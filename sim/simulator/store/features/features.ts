@@ -17,6 +17,7 @@ import { families } from "./workflows/families.ts";
 import { revisions } from "./workflows/revisions.ts";
 import { workflows } from "./workflows/workflows.ts";
 import { crowds } from "./crowds.ts";
+import { delays } from "./delays.ts";
 import { migrations } from "./migrations.ts";
 
 /** The features that every profile of the store has, even `calm`. */
@@ -51,6 +52,7 @@ export const FEATURES: readonly Feature[] = [
   indexes,
   rushes,
   migrations,
+  delays,
 ];
 
 export const PROGRAM_TYPES: readonly string[] = FEATURES.map(({ type }) => type);
