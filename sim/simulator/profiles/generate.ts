@@ -8,7 +8,7 @@ import { withMissedChange } from "../schedule/generate-members.ts";
 import { generateForPlatform } from "../schedule/generate-platform.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
-import { DRILL_NAMES, type Profile, type Schedule } from "../schedule/schedule.ts";
+import { HEAVY_DRILLS, LIGHT_DRILLS, type Profile, type Schedule } from "../schedule/schedule.ts";
 import { withUpkeep } from "../schedule/upkeep.ts";
 import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts";
 import { hostile } from "../store/features/hostile/hostile.ts";
@@ -68,7 +68,10 @@ function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptio
     // A member that restarts catches up from the log.
     snapshot: { everyEntries: 40, keepEntries: 200 },
     reportsCrashes: true,
-    drills: rng.shuffled(DRILL_NAMES).slice(0, 14),
+    drills: [
+      ...rng.shuffled(LIGHT_DRILLS).slice(0, 14),
+      ...(profile === "stopwatch" ? [rng.pick(HEAVY_DRILLS)] : []),
+    ],
   };
 }
 

@@ -83,8 +83,11 @@ export interface Schedule {
 /** The limits of members, and the options that limit the calls of a client. */
 export type Limits = StoreBounds & Readonly<Record<"maxPending" | "maxInFlight", number>>;
 
+/** These drills write much, so only the profile `stopwatch` has them. */
+export const HEAVY_DRILLS = ["mass-expiry"] as const;
+
 /** `store/drills/stopwatch.ts` says what each drill measures. */
-export const DRILL_NAMES = [
+export const LIGHT_DRILLS = [
   "killed-leader",
   "killed-after-lease-read",
   "frozen-leader",
@@ -123,7 +126,8 @@ export const DRILL_NAMES = [
   "rate-limit",
   "cron",
 ] as const;
-export type DrillName = (typeof DRILL_NAMES)[number];
+export type DrillName = (typeof LIGHT_DRILLS | typeof HEAVY_DRILLS)[number];
+export const DRILL_NAMES: readonly DrillName[] = [...LIGHT_DRILLS, ...HEAVY_DRILLS];
 
 /** Options of the core. */
 export type RaftSettings = RaftTuning &

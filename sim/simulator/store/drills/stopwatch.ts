@@ -8,11 +8,13 @@ import type { Channel } from "../../../../src/store/client/channels.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
 import type { Queue } from "../../../../src/store/client/jobs/queue.ts";
+import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { SimProcess } from "../../cluster/process.ts";
 import type { Simulation } from "../../cluster/simulation.ts";
 import type { DrillName } from "../../schedule/schedule.ts";
 import { Lab } from "./lab.ts";
 import { LEASE_TTL_MS } from "../clients/process.ts";
+import { shop } from "../features/tours/machine.ts";
 import { itemsOf } from "../features/tours/tour.ts";
 import { makeAllTours } from "../features/tours/tours.ts";
 
@@ -258,6 +260,12 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       const expiring = db.put(key, 1, { ttlMs: 700 });
       return lab.time(expiring.then(({ index }) => itemsOf(db.watch({ key, after: index }), 1)));
     },
+  },
+  "mass-expiry": {
+    subject: "the duration of reads when more rows have expired than one tick removes",
+    maxMs: 2 * TASK_MS,
+    rounds: 1,
+    measure: readExpired,
   },
   "dead-holder": takeover("lock", (db, name, use) => db.lock(name).run(use)),
   "dead-candidate": takeover("leadership in an election", (db, name, use) =>
@@ -560,6 +568,28 @@ async function fill(lab: Lab): Promise<number> {
   await db.get(key);
   device.level = "ok";
   return Math.max(refusedMs, await lab.time(putUntil(false)));
+}
+
+async function readExpired(lab: Lab): Promise<number> {
+  const [{ store, kv, rng }, prefix] = [await lab.tourist(), `${lab.name()}/`];
+  const keys = Array.from({ length: STORE_BOUNDS.duePerTick + 50 }, (_, at) => prefix + at);
+  await kv.transaction((tx) => {
+    for (const key of keys) tx.table(kv.table(shop, "stock")).put(key, 1, { ttlMs: 300 });
+  });
+  // Members round their clocks.
+  await lab.sleep(305);
+  const startedAt = lab.now;
+  const reads = [store, kv].flatMap((db) => {
+    const [stock, key] = [db.table(shop, "stock"), rng.pick(keys)];
+    return [
+      db.use(shop).has(key),
+      stock.get(key).then(({ value }) => value !== undefined),
+      stock.range({ prefix }).then(({ entries }) => entries.length > 0),
+    ];
+  });
+  if ((await Promise.all(reads)).includes(true))
+    lab.simulation.safety.report("no-expired-reads", "a read finds an expired row", undefined);
+  return lab.now - startedAt;
 }
 
 async function loseWorker(lab: Lab, hasJob: boolean): Promise<number> {
