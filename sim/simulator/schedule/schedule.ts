@@ -84,7 +84,7 @@ export interface Schedule {
 export type Limits = StoreBounds & Readonly<Record<"maxPending" | "maxInFlight", number>>;
 
 /** These drills write much, so only the profile `stopwatch` has them. */
-export const HEAVY_DRILLS = ["mass-expiry"] as const;
+export const HEAVY_DRILLS = ["mass-expiry", "overtaken-query"] as const;
 
 /** `store/drills/stopwatch.ts` says what each drill measures. */
 export const LIGHT_DRILLS = [

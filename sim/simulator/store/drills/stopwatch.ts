@@ -14,6 +14,7 @@ import type { Simulation } from "../../cluster/simulation.ts";
 import type { DrillName } from "../../schedule/schedule.ts";
 import { Lab } from "./lab.ts";
 import { LEASE_TTL_MS } from "../clients/process.ts";
+import { CELLS, cellWith, ledgerOf, NOTE_PREFIX } from "../features/ledger/machine.ts";
 import { shop } from "../features/tours/machine.ts";
 import { itemsOf } from "../features/tours/tour.ts";
 import { makeAllTours } from "../features/tours/tours.ts";
@@ -267,6 +268,12 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
     rounds: 1,
     measure: readExpired,
   },
+  // No document promises this time. The query may have to run a second time.
+  "overtaken-query": {
+    subject: "the duration of a query of 500 ms whose rows are changed and flushed",
+    maxMs: 2 * 500,
+    measure: overtakeQuery,
+  },
   "dead-holder": takeover("lock", (db, name, use) => db.lock(name).run(use)),
   "dead-candidate": takeover("leadership in an election", (db, name, use) =>
     db.election(name, { value: 0 }).run(use),
@@ -481,8 +488,7 @@ async function restartInTurn(lab: Lab): Promise<number> {
   const events = await channel.subscribe();
   await channel.publish(1);
   // A member does not apply the entries before its last snapshot again.
-  for (let left = simulation.schedule.snapshot.everyEntries ?? 0; left > 0; left -= 1)
-    await db.put("_lab", left);
+  await causeSnapshot(lab, db);
   for (const process of simulation.processes) {
     await stop(process);
     simulation.crash(process.slot);
@@ -493,6 +499,33 @@ async function restartInTurn(lab: Lab): Promise<number> {
   const [event] = await itemsOf(events, 1);
   if (event?.type !== "message") throw new Error("it has got a gap");
   return lab.now - startedAt;
+}
+
+async function causeSnapshot({ simulation }: Lab, db: Client): Promise<void> {
+  for (let left = simulation.schedule.snapshot.everyEntries ?? 0; left > 0; left -= 1)
+    await db.put("_lab", left);
+}
+
+/** All rows are added, replaced or deleted together while a query of a service pauses. So it must find the same label in each. */
+async function overtakeQuery(lab: Lab): Promise<number> {
+  const { store, kv, clock, rng } = await lab.tourist();
+  const write = async (label: string | undefined): Promise<void> => {
+    await kv.transaction((tx) => {
+      for (const cell of CELLS)
+        if (label === undefined) tx.delete(NOTE_PREFIX + cell);
+        else tx.put(NOTE_PREFIX + cell, cellWith(label, "small"));
+    });
+    await causeSnapshot(lab, kv);
+  };
+  const read = async (): Promise<void> => {
+    const labels = await store.use(ledgerOf(clock)).notes(500, rng.chance(500_000));
+    if (new Set(CELLS.map((cell) => labels[cell])).size === 1) return;
+    const text = `a query finds ${JSON.stringify(labels)}, which mixes two states`;
+    lab.simulation.safety.report("fresh-embedded-reads", text, undefined);
+  };
+  const [before, after] = rng.shuffled([lab.name(), lab.name(), undefined]);
+  await write(before);
+  return (await Promise.all([lab.time(read()), lab.sleep(WORK_MS).then(() => write(after))]))[0];
 }
 
 function hang(lab: Lab, processes: readonly SimProcess[]): void {

@@ -91,7 +91,7 @@ type Command = (context: CommandContext<Tables>, plan: Plan) => Run;
 type Queries = {
   look(context: QueryContext<Tables>): Labels;
   scan(context: QueryContext<Tables>, pauseMs: number): Promise<Labels>;
-  notes(context: QueryContext<Tables>, pauseMs: number): Promise<Labels>;
+  notes(context: QueryContext<Tables>, pauseMs: number, byKey?: boolean): Promise<Labels>;
 };
 
 /** Version 2 of the machine, which clients use. Version 1 lacks the command `amend`. */
@@ -178,13 +178,19 @@ function partsOf(
   clock: Clock,
   version = 0,
 ): { readonly tables: Tables; readonly queries: Queries } {
-  /** Reads one cell, waits so that the member applies other entries, and reads the others as a range. */
-  const scan = async (cells: QueryContext<Tables>["cells"], pauseMs: number): Promise<Labels> => {
+  /** Reads one cell, waits so that the member applies other entries, and reads the others as a range or by key. */
+  const scan = async (
+    cells: QueryContext<Tables>["cells"],
+    pauseMs: number,
+    byKey = false,
+  ): Promise<Labels> => {
     const [first = "", ...others] = CELLS;
     const labels: Record<string, string | null> = { [first]: labelOf(cells.get(first)) };
     await pause(clock, pauseMs);
-    for (const cell of others) labels[cell] = null;
-    const range = await cells.range({ start: others[0], reverse: pauseMs % 2 === 1 });
+    for (const cell of others) labels[cell] = byKey ? labelOf(cells.get(cell)) : null;
+    const range = byKey
+      ? { entries: [] }
+      : await cells.range({ start: others[0], reverse: pauseMs % 2 === 1 });
     for (const { key, value } of range.entries) labels[key] = value.label;
     return { ...labels, [VERSION_CELL]: String(version) };
   };
@@ -196,7 +202,7 @@ function partsOf(
         [VERSION_CELL]: String(version),
       }),
       scan: async ({ cells }, pauseMs) => await scan(cells, pauseMs),
-      notes: async ({ notes }, pauseMs) => await scan(notes, pauseMs),
+      notes: async ({ notes }, pauseMs, byKey) => await scan(notes, pauseMs, byKey),
     },
   };
 }
