@@ -196,7 +196,7 @@ export class CommandQueue {
         queue.withdraw(id);
         queue.#start(command, id, patience);
       }
-      if (queue.#used >= 1) queue.#endTurn();
+      if (queue.#used >= 1 || (!isFull && room <= 0)) queue.#endTurn();
     }
   }
 
@@ -205,7 +205,7 @@ export class CommandQueue {
    * large ones, as in deficit round robin (Shreedhar and Varghese, 1996). A sender whose commands are being refused is a part of the flood.
    */
   #costOf({ length }: Uint8Array, patience: Patience): number {
-    if (!isSpared(patience)) return 1;
+    if (patience.patienceMs < Infinity && !isSpared(patience)) return 1;
     const { waiting, waitingBytes } = this.#load;
     const bytes = length + OVERHEAD_PART * this.#bounds.runningBytes;
     return Math.max(MIN_COST, bytes / (waitingBytes.total / waiting));

@@ -237,6 +237,49 @@ test("store rule 321: urgent commands do not keep the window of the log small if
   expect([refused, load.queues.size]).toEqual([0, 0]);
 });
 
+/** Queues commands with these sizes in KiB, one list for each connection. Returns the sizes of those that start when the full log gets empty. */
+async function startedTogether(lists: readonly number[][], patienceMs: number): Promise<number[]> {
+  const [clock, load, started] = [new ManualClock(), new CommandLoad(BOUNDS), [] as number[]];
+  const patience = { since: clock.now(), patienceMs, sender: { refusedAt: -Infinity } };
+  const connect = (): CommandQueue => {
+    const queue: CommandQueue = new CommandQueue(load, clock, BOUNDS, {
+      run({ length }, id) {
+        started.push(length / 1024);
+        queue.onLogged(id, 256);
+      },
+      fail: () => expect.unreachable(),
+    });
+    return queue;
+  };
+  const filler = connect();
+  filler.onLogged(0, 10_000);
+  for (const sizes of lists) {
+    const queue = connect();
+    for (const [id, size] of sizes.entries()) queue.add(new Uint8Array(1024 * size), id, patience);
+  }
+  filler.onEnd(0, false);
+  await clock.advance(1);
+  return started;
+}
+
+test("store rule 323: a client whose commands have different sizes gets further turns while there is room", async () => {
+  const sizes = [300, 300, 300, 900, 900];
+
+  expect(await startedTogether([sizes], TIMEOUT_MS)).toEqual(sizes);
+});
+
+test.each([TIMEOUT_MS, Infinity])(
+  "store rule 323: small commands with a patience of %d ms share a turn",
+  async (patienceMs) => {
+    const lists = [
+      [1, 1, 1],
+      [64, 64, 64],
+    ];
+
+    expect(await startedTogether(lists, patienceMs)).toEqual(lists.flat());
+  },
+);
+
 test("store rule 321: one slow command does not shrink the window of an idle member", () => {
   const load = new CommandLoad(BOUNDS);
   load.logged = 1;
