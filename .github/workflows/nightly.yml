@@ -58,7 +58,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        profile: [default, members, raft]
+        profile: [default, members, raft, definitions]
         shard: [1/4, 2/4, 3/4, 4/4]
     env:
       RUNS: 4000
