@@ -27,11 +27,8 @@ const MIN_PART = 1 / 64;
 /** A command counts once in the window for this many writes, because writes that share a command are cheap. */
 const WRITES_PER_WEIGHT = 8;
 
-/** A command costs as much as this part of `Bounds.runningBytes`, in addition to its size: 4 KiB by default. */
-const OVERHEAD_PART = 4 * LARGE_PART;
-
-/** Minimum part of a turn that a command uses. A small command can be slow, too. */
-const MIN_COST = 1 / 8;
+/** Maximum number of small commands, of all clients together, that pass for each large one. A small command can be slow, too. */
+const SMALL_PER_LARGE = 8;
 
 /** The connection to which a queue belongs. */
 interface Owner {
@@ -42,8 +39,6 @@ interface Owner {
 /** The commands of all connections of a member. */
 export class CommandLoad {
   runningBytes = 0;
-  /** Number and size of the commands that wait. */
-  waiting = 0;
   readonly waitingBytes: Shares = new Shares();
   /** Total weight of the commands on their way through the log. */
   logged = 0;
@@ -123,7 +118,6 @@ export class CommandQueue {
     const isFull = 4 * bytes.of(this) >= limit || bytes.isFullFor(this, limit);
     if (atLimit("waitingCommandBytes", isFull)) return false;
     this.#waiting.set(id, { command, patience });
-    load.waiting += 1;
     bytes.add(this, command.length);
     load.queues.add(this);
     return true;
@@ -135,7 +129,6 @@ export class CommandQueue {
     if (command === undefined) return false;
     this.#waiting.delete(id);
     this.#load.waitingBytes.add(this, -command.length);
-    this.#load.waiting -= 1;
     if (this.#waiting.size === 0) this.#endTurn();
     return true;
   }
@@ -182,6 +175,7 @@ export class CommandQueue {
 
   #startNext(): void {
     const load = this.#load;
+    const costOf = this.#costs();
     // The loop comes back to a queue that it has added again.
     for (const queue of load.queues) {
       if (load.isLogFull) return;
@@ -192,7 +186,7 @@ export class CommandQueue {
         const isUsedUp = queue.#used >= 1 && load.logged >= end;
         if (load.isLogFull || isUsedUp || (room <= 0 && this.#isLarge(command))) break;
         room -= command.length;
-        queue.#used += this.#costOf(command, patience);
+        queue.#used += costOf(command, patience);
         queue.withdraw(id);
         queue.#start(command, id, patience);
       }
@@ -201,14 +195,23 @@ export class CommandQueue {
   }
 
   /**
-   * Returns the part of a turn that a waiting command uses. A turn is worth an average command, so that small ones keep up with a flood of
-   * large ones, as in deficit round robin (Shreedhar and Varghese, 1996). A sender whose commands are being refused is a part of the flood.
+   * Returns a function for the part of a turn that a waiting command uses. A turn is worth the average of the clients' next commands, so that
+   * small ones keep up with a flood of large ones, as in deficit round robin (Shreedhar and Varghese, 1996). A sender whose commands are being
+   * refused is a part of the flood.
    */
-  #costOf({ length }: Uint8Array, patience: Patience): number {
-    if (patience.patienceMs < Infinity && !isSpared(patience)) return 1;
-    const { waiting, waitingBytes } = this.#load;
-    const bytes = length + OVERHEAD_PART * this.#bounds.runningBytes;
-    return Math.max(MIN_COST, bytes / (waitingBytes.total / waiting));
+  #costs(): (command: Uint8Array, patience: Patience) => number {
+    const sizeOf = (command?: Uint8Array): number =>
+      (command?.length ?? 0) + LARGE_PART * this.#bounds.runningBytes;
+    const sizes = Array.from(this.#load.queues, (queue) =>
+      sizeOf(queue.#waiting.values().next().value?.command),
+    );
+    const average = sizes.reduce((sum, size) => sum + size, 0) / sizes.length;
+    const small = sizes.filter((size) => size < average).length;
+    const minimum = Math.min(1, small / (SMALL_PER_LARGE * (sizes.length - small)));
+    return (command, patience) =>
+      patience.patienceMs < URGENT && !isSpared(patience)
+        ? 1
+        : Math.max(minimum, sizeOf(command) / average);
   }
 
   #endTurn(): void {

@@ -149,6 +149,30 @@ test.each([1, 1100, 4000])(
   },
 );
 
+// With four such clients, each of the five senders of small commands has a share of 80 per second.
+test.each([
+  [100, 0],
+  [100, 1],
+  [50, 4],
+])(
+  "store rule 323: a flood of large commands refuses none of %i small ones per second, although %i clients send many more of those",
+  async (rate, count) => {
+    const { clock, clientOf } = await start(costBySize, CLIENTS);
+    const [large, small] = [new Uint8Array(LARGE_BYTES), Uint8Array.of(1)];
+
+    const refused = await refusalsOfQuiet(
+      clock,
+      (client, at) => {
+        if (at < 0 || client >= count) return clientOf(client).propose(at < 0 ? small : large);
+        return Promise.all(Array.from({ length: 20 }, () => clientOf(client).propose(small)));
+      },
+      Array.from({ length: 6 * rate }, (_, at) => (1000 * at) / rate),
+    );
+
+    expect(refused).toBe(0);
+  },
+);
+
 test("store rule 323: a flood of small commands refuses no large one of a quiet client", async () => {
   const { clock, clientOf } = await start(
     (time) => ({ apply: (all) => after(time, COST_MS * all.length, [...all].fill(0 as never)) }),
