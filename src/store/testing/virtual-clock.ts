@@ -2,6 +2,9 @@
 
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 
+/** Minimum of a positive delay. A shorter one could be rounded away, and code that waits for the rest of a time would never end. */
+const MIN_DELAY_MS = 0.001;
+
 interface Pending {
   readonly at: number;
   readonly delayMs: number;
@@ -22,7 +25,8 @@ export abstract class VirtualClock implements Clock {
   }
 
   setTimer(delayMs: number, callback: () => void): Timer {
-    const timer = { at: this.#now + Math.max(0, delayMs), delayMs, callback };
+    const at = this.#now + (delayMs > 0 ? Math.max(MIN_DELAY_MS, delayMs) : 0);
+    const timer = { at, delayMs, callback };
     this.#timers.add(timer);
     return { cancel: () => void this.#timers.delete(timer) };
   }
