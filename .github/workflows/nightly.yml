@@ -60,6 +60,11 @@ jobs:
       matrix:
         profile: [default, members, raft, definitions]
         shard: [1/4, 2/4, 3/4, 4/4]
+        # These have drills that no other profile has.
+        include:
+          - { profile: stopwatch, shard: 1/20 }
+          - { profile: snapshots, shard: 1/20 }
+          - { profile: releases, shard: 1/20 }
     env:
       RUNS: 4000
       SEED: ${{ inputs.seed }}
