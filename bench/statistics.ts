@@ -29,7 +29,7 @@ export function estimateOf(clusters: readonly (readonly number[])[]): Estimate {
   if (length < 2 || value === 0) return { value, noise: undefined };
   const outside = Math.max(0, Math.floor((length - 1.96 * Math.sqrt(length)) / 2));
   const inside = [...sorted.slice(outside, length - outside), ...clusters.map(median)];
-  return { value, noise: (Math.max(...inside) - Math.min(...inside)) / 2 / value };
+  return { value, noise: (Math.max(...inside) - Math.min(...inside)) / 2 / Math.abs(value) };
 }
 
 /** Divides two independent estimates. Returns `undefined` if the divisor is 0. */
