@@ -10,7 +10,7 @@ import { pause, Scope } from "../../raft/util/scope.ts";
 import { sharedWork } from "../util/shared-work.ts";
 import type { Note } from "./notes.ts";
 
-/** Maximum time in milliseconds for the member to answer, including the time for another process to take it over. */
+/** Time in milliseconds for an attempt, and for another process to take the member over. A member that hangs gets two attempts. */
 const ANSWER_WITHIN_MS = 3000;
 
 /** Pause in milliseconds between two attempts. */
