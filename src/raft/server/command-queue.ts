@@ -27,7 +27,7 @@ const MIN_PART = 1 / 64;
 /** A command counts once in the window for this many writes, because writes that share a command are cheap. */
 const WRITES_PER_WEIGHT = 8;
 
-/** Maximum number of small commands, of all clients together, that pass for each large one. A small command can be slow, too. */
+/** The senders of small commands share this many places for each large command. A small command can be slow, too. */
 const SMALL_PER_LARGE = 8;
 
 /** The connection to which a queue belongs. */
@@ -206,7 +206,8 @@ export class CommandQueue {
       sizeOf(queue.#waiting.values().next().value?.command),
     );
     const average = sizes.reduce((sum, size) => sum + size, 0) / sizes.length;
-    const small = sizes.filter((size) => size < average).length;
+    const smallest = sizes.reduce((least, size) => Math.min(least, size), Infinity);
+    const small = sizes.filter((size) => size < SMALL_PER_LARGE * smallest).length;
     const minimum = Math.min(1, small / (SMALL_PER_LARGE * (sizes.length - small)));
     return (command, patience) =>
       patience.patienceMs < URGENT && !isSpared(patience)

@@ -128,7 +128,7 @@ test.each<[string, (time: ManualClock) => Partial<StateMachine>]>([
 const LARGE_BYTES = 50_000;
 const costBySize = (time: ManualClock): Partial<StateMachine> => ({
   apply(all) {
-    const large = all.filter(({ payload }) => payload.length === LARGE_BYTES).length;
+    const large = all.filter(({ payload }) => payload.length >= LARGE_BYTES).length;
     return after(time, COST_MS * (large + all.length / 100), [...all].fill(0 as never));
   },
 });
@@ -172,6 +172,19 @@ test.each([
     expect(refused).toBe(0);
   },
 );
+
+test("store rule 323: a flood of large commands refuses no small one, although one client's are much larger", async () => {
+  const { clock, clientOf } = await start(costBySize, CLIENTS);
+  const largeOf = (client: number) => new Uint8Array((client === 0 ? 4 : 1) * LARGE_BYTES);
+
+  const refused = await refusalsOfQuiet(
+    clock,
+    (client, at) => clientOf(client).propose(at < 0 ? Uint8Array.of(1) : largeOf(client)),
+    Array.from({ length: 200 }, (_, at) => 30 * at),
+  );
+
+  expect(refused).toBe(0);
+});
 
 test("store rule 323: a flood of small commands refuses no large one of a quiet client", async () => {
   const { clock, clientOf } = await start(
