@@ -60,7 +60,7 @@ jobs:
       matrix:
         profile: [default, members, raft, definitions]
         shard: [1/4, 2/4, 3/4, 4/4]
-        # These have drills that no other profile has.
+        # These have cases that no other profile has.
         include:
           - { profile: stopwatch, shard: 1/20 }
           - { profile: snapshots, shard: 1/20 }
