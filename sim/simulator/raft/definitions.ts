@@ -274,6 +274,7 @@ function slowDown(machine: Supervised): void {
 function definitionOf(schedule: Schedule, isBroken: () => boolean): AnyDefinition {
   const { seed, operations } = schedule;
   const zeros = hasSlices(schedule) ? Array.from({ length: 1100 }, () => 0) : [];
+  // oxlint-disable-next-line no-restricted-globals -- A fixed date reads no clock.
   const initial: State = { padding: [new Date(0), Uint8Array.of(1), zeros, [...zeros]], rows: [] };
   const codeOf = (version: number): AnyDefinition => ({
     name: NAME,

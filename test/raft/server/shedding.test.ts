@@ -175,11 +175,12 @@ test.each([
 
 test("store rule 323: a flood of large commands refuses no small one, although one client's are much larger", async () => {
   const { clock, clientOf } = await start(costBySize, CLIENTS);
-  const largeOf = (client: number) => new Uint8Array((client === 0 ? 4 : 1) * LARGE_BYTES);
+  const [large, larger] = [new Uint8Array(LARGE_BYTES), new Uint8Array(4 * LARGE_BYTES)];
 
   const refused = await refusalsOfQuiet(
     clock,
-    (client, at) => clientOf(client).propose(at < 0 ? Uint8Array.of(1) : largeOf(client)),
+    (client, at) =>
+      clientOf(client).propose(at < 0 ? Uint8Array.of(1) : client === 0 ? larger : large),
     Array.from({ length: 200 }, (_, at) => 30 * at),
   );
 

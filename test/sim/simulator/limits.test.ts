@@ -56,7 +56,7 @@ const OTHERS = {
     jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT definition:QUOTED coordinator:REPORTED_FIELDS logging:REPETITIONS,LINES,SUBJECTS
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
-    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS connection:PATIENCE repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
+    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS command-queue:SMALL_PER_LARGE connection:PATIENCE repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
     healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS machine-calls:REPEATED_LENGTH
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES session:DOUBLINGS incoming:REQUESTS_OF_REPAIR successor:ATTEMPTS poison-jobs:SHARED_LOSSES text:SHORT
