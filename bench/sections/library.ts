@@ -33,13 +33,19 @@ export async function measureLibrary(run: Run, clusters: Clusters): Promise<void
       systems.push(variantOf(each, "with levelStorage", {}));
   await measureCalls(run, systems, "commands");
   await clusters.stop();
-  await measureCalls(run, await clustersOf("bank"), "transfers");
+  // With the same unit, the latencies of both machines would count as one figure.
+  await measureCalls(run, await clustersOf("bank"), "transfers", "bank customers");
 }
 
-async function measureCalls(run: Run, systems: readonly System[], what: string): Promise<void> {
+async function measureCalls(
+  run: Run,
+  systems: readonly System[],
+  what: string,
+  unit = "callers",
+): Promise<void> {
   for (const count of run.plan.clients) {
     const job = { concurrency: count, connections: 1 };
-    await run.measureLoad(systems, { what, load: { count, unit: "callers" }, job });
+    await run.measureLoad(systems, { what, load: { count, unit }, job });
   }
 }
 
