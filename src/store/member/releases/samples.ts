@@ -79,16 +79,19 @@ export class Shapes {
   readonly #counts = new Map<string, number>();
   /** For each path, the fields that all objects there have had so far. */
   readonly #common = new Map<string, readonly string[]>();
+  /** For each path, the fields in the last sample. Most rows have these, and comparing them is cheaper than a search in `#seen`. */
+  readonly #taken = new Map<string, readonly string[]>();
 
   /** Each reason has its own limit, so that many shapes do not crowd out the only row that lacks a field. `data` is the stored row. */
   takes(sample: Sample, data: unknown, note: SchemaNote | undefined): boolean {
     const { key, found } = sample;
     const { defaults = [], steps } = found;
     const objects = objectsIn(data, "", 0, []);
+    const unseen = objects.filter(([path, names]) => !isSameList(this.#taken.get(path), names));
     const traits: (readonly [reason: string, trait: string])[] = [
       ...(note ? effectsOf(note, sample) : []).map((name) => ["effect", `${name}!`] as const),
       ...defaults.map(([path]) => ["default", nameOf(path)] as const),
-      ...objects.map(([path, names, depth]) => [`${depth}`, `${path} ${names.join()}`] as const),
+      ...unseen.map(([path, names, depth]) => [`${depth}`, `${path} ${names.join()}`] as const),
       // Values matter, too: they choose the branch of a union or of a migration.
       ["value", steps ? key : (attempt(() => JSON.stringify(defaults)) ?? "")],
     ];
@@ -107,7 +110,10 @@ export class Shapes {
     }
     this.#counts.set(kept, (this.#counts.get(kept) ?? 0) + 1);
     for (const [, trait] of fresh) this.#seen.add(trait);
-    for (const [path, names] of objects) this.#common.set(path, this.#commonWith(path, names));
+    for (const [path, names] of objects) {
+      this.#common.set(path, this.#commonWith(path, names));
+      this.#taken.set(path, names);
+    }
     return true;
   }
 
@@ -413,7 +419,13 @@ function objectsIn(data: unknown, path: string, depth: number, all: [string, str
   else if (isPlainObject(data)) {
     const names = Object.keys(data);
     all.push([path, names.map((name) => (data[name] === null ? `${name}?` : name)), depth]);
-    for (const name of names) objectsIn(data[name], `${path}.${name}`, Math.min(depth + 1, 2), all);
+    for (const name of names)
+      if (typeof data[name] === "object")
+        objectsIn(data[name], `${path}.${name}`, Math.min(depth + 1, 2), all);
   }
   return all;
+}
+
+function isSameList(left: readonly string[] | undefined, right: readonly string[]): boolean {
+  return left?.length === right.length && left.every((name, at) => name === right[at]);
 }
