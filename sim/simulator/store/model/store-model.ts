@@ -89,6 +89,8 @@ export class StoreModel {
   origin: number = NaN;
   /** Each release that has come into force, in the order of the log. */
   releases: readonly { readonly release: Release; readonly index: LogIndex }[] = [];
+  /** The term of the last leader that has taken over the release in force. */
+  leaderTerm: number | undefined;
   /** The pass of each migration, by its prefix and name: its next key, and the first row that has failed. */
   passes: Readonly<Record<string, Record<"next" | "failed", string | undefined>>> = {};
   /** The large leases that have ended, and may still have keys or locks. */
@@ -162,6 +164,7 @@ export class StoreModel {
     copy.bounds = this.bounds;
     copy.remains = this.remains;
     copy.releases = this.releases;
+    copy.leaderTerm = this.leaderTerm;
     copy.passes = this.passes;
     copy.indexes.all = this.indexes.all;
     copy.indexes.created = this.indexes.created;
@@ -243,6 +246,7 @@ export class StoreModel {
     );
     if (lacksMigration || after !== this.releases.at(-1)?.release.id) return OK;
     this.releases = [...this.releases, { release, index: moment.index }];
+    this.leaderTerm = undefined;
     this.jobs.inForce = release;
     this.jobs.wakeParked(moment);
     this.indexes.declare(indexes);
@@ -351,7 +355,8 @@ export class StoreModel {
     moment: Moment,
   ): StoreResult {
     if (command.type === "take-over") {
-      this.jobs.wakeParked(moment, false);
+      if (command.term !== this.leaderTerm) this.jobs.wakeParked(moment, false);
+      this.leaderTerm = command.term;
       return OK;
     }
     if (command.type === "migrate-rows") return this.#migrate(command, moment);
