@@ -55,6 +55,9 @@ export async function settleMembers(
   // The leader refuses a change if it has not heard from the new voters for an election timeout.
   const { scheduler } = simulation;
   await scheduler.run(scheduler.nowUs + timeoutUs(simulation));
+  // It also refuses one while it hands over, and the operator repeats no request after the faults.
+  if (leaderState(simulation)?.leadership?.transfer !== undefined)
+    await scheduler.run(scheduler.nowUs + 2 * timeoutUs(simulation));
   const rng = new Rng(schedule.seed, "last change");
   const settled = inForce(simulation);
   const former =

@@ -34,7 +34,7 @@ const BOOKINGS = ["flight", "hotel", "car"];
 /** The durations in milliseconds of the waits that have one. */
 const WAITS: Readonly<Record<string, number>> = { patience: 100, haste: 95, go: 200 };
 
-/** Number of pauses in a row of a clean-up step. It must exceed `maxAttempts`. */
+/** A clean-up step begins with this many pauses. The number must exceed `maxAttempts`. */
 const POLLS = 4;
 
 const BUG = "the function has a bug";
@@ -162,7 +162,7 @@ function toolsFor({ clock, rng, note }: Process, trip: Trip) {
     await pause(clock, rng.below(200), step.signal);
     if (step.signal.aborted) step.tx.append(id, "half;");
     const isCleanUp = name === "tidy" && plot === "fail";
-    const isPolling = rng.chance(70_000) || (isCleanUp && trip.polls % POLLS > 0);
+    const isPolling = rng.chance(70_000) || (isCleanUp && trip.polls < POLLS);
     if (isPolling && isCleanUp) trip.polls += 1;
     if (isPolling) step.retryAfter(rng.below(200));
     else if (step.attempt === 1 && rng.chance(100_000)) throw new Error("the attempt fails");
