@@ -28,6 +28,8 @@ export type Choose = (survivors: readonly NodeView[], lost: readonly string[]) =
 interface Remains {
   readonly view: NodeView;
   readonly last: EntryId;
+  /** The last entry that the member knows to be committed. */
+  readonly known: EntryId;
   /** The last configuration that the member knows to be committed, and all later ones. */
   readonly configurations: readonly Configuration[];
   /** Index of the last entry whose commit shows on this disk. */
@@ -148,14 +150,17 @@ function bestOf({ golden }: Ghost, left: readonly Remains[]): readonly Remains[]
   return complete.filter((one) => complete.every((other) => isAtLeast(one.last, other.last)));
 }
 
-function canWin({ view, last, configurations }: Remains, left: readonly Remains[]): boolean {
+function canWin(candidate: Remains, left: readonly Remains[]): boolean {
+  const inForce = candidate.configurations.at(-1);
+  const grants = (other: Remains): boolean =>
+    isAtLeast(candidate.last, isVoter(other) ? other.last : other.known);
+  const votes = (id: NodeId): boolean => left.some((each) => each.view.id === id && grants(each));
+  return isVoter(candidate) && inForce !== undefined && isQuorum(inForce, votes);
+}
+
+function isVoter({ view, configurations }: Remains): boolean {
   const voters = configurations.flatMap((each) => [...each.voters, ...each.votersOutgoing]);
-  const inForce = configurations.at(-1);
-  const votes = (id: NodeId): boolean =>
-    left.some((other) => other.view.id === id && isAtLeast(last, other.last));
-  return (
-    voters.some(({ id }) => id === view.id) && inForce !== undefined && isQuorum(inForce, votes)
-  );
+  return voters.some(({ id }) => id === view.id);
 }
 
 function remainsOf(ghost: Ghost, view: NodeView): Remains {
@@ -172,6 +177,7 @@ function remainsOf(ghost: Ghost, view: NodeView): Remains {
   return {
     view,
     last: entries.at(-1) ?? { term: 0, index: 0 },
+    known: entries.findLast(({ index }) => index <= known) ?? { term: 0, index: 0 },
     configurations: logged.slice(Math.max(0, first)).map(({ configuration }) => configuration),
     committed: committed?.index ?? 0,
   };

@@ -8,7 +8,7 @@
 
 import { assert } from "./assert.ts";
 import { isTermDurable, oldestWriteMs, send, sendAfterVote, setTermAndVote } from "./durability.ts";
-import { append, isUpToDate, lastEntryId } from "./log.ts";
+import { append, isUpToDate, lastEntryId, termAt } from "./log.ts";
 import { configurationsSince, has, isElectable, isVoter, membersOf } from "./membership.ts";
 import type { PreVote, PreVoteResponse, RequestVote, RequestVoteResponse } from "./message.ts";
 import { hasQuorum } from "./quorum.ts";
@@ -26,7 +26,7 @@ import {
   setElectionDeadline,
 } from "./role.ts";
 import { configurationOf, headerTo, type RaftState } from "./state.ts";
-import type { NodeId } from "./types.ts";
+import type { EntryId, NodeId } from "./types.ts";
 
 /** Delay between the early elections of two voters that have given up on their leader, as a fraction of the minimum election timeout. */
 const RANK_PART = 0.05;
@@ -35,6 +35,9 @@ const RANK_PART = 0.05;
  * Minimum time that a leader must be silent before its followers start an early election, as a fraction of the minimum election timeout.
  */
 const SILENCE_PART = 0.3;
+
+/** Factor for the timeout of a candidate that yields. With equal backoff, its shortest timeout is then its rival's longest. */
+const YIELD_FACTOR = 2;
 
 /** Half-life in milliseconds with which a follower forgets a past pause of a leader. */
 const SILENCE_HALF_LIFE_MS = 120_000;
@@ -209,7 +212,7 @@ export function onPreVote(state: RaftState, message: PreVote): void {
   const isOpen = mayVote(state) && message.term > state.currentTerm && !hasLeader;
   const isRace = isOpen && isHurrying(state) && state.role !== "candidate";
   const goesFirst = isRace && isBetterCandidate(state, message);
-  const voteGranted = isOpen && !goesFirst && isUpToDate(message.lastLog, lastEntryId(state.log));
+  const voteGranted = isOpen && !goesFirst && isUpToDate(message.lastLog, requiredEntry(state));
   if (goesFirst) {
     setElectionDeadline(state, state.now);
   } else if (isRace && voteGranted) {
@@ -253,15 +256,25 @@ export function onRequestVote(state: RaftState, message: RequestVote): void {
   const voteGranted =
     mayVote(state) &&
     (isFree || state.votedFor === message.from) &&
-    isUpToDate(message.lastLog, lastEntryId(state.log));
+    isUpToDate(message.lastLog, requiredEntry(state));
   if (voteGranted) {
     if (isFree) state.elections += 1;
     becomeFollower(state, state.currentTerm);
     setTermAndVote(state, state.currentTerm, message.from);
     armElectionTimer(state);
-  }
+  } else if (shouldYield(state, message)) armElectionTimer(state, YIELD_FACTOR);
   const header = headerTo(state, message.from);
   sendAfterVote(state, { type: "RequestVoteResponse", ...header, voteGranted });
+}
+
+/**
+ * Whether this candidate should let a rival campaign first: one that it does not know as a voter, and whose log is up-to-date. This server
+ * sends such a rival no requests, so it could stay a moment ahead and spoil term after term. With PreVote, a server that cannot win does
+ * not keep raising the term.
+ */
+function shouldYield(state: RaftState, { from, lastLog }: RequestVote): boolean {
+  if (state.role !== "candidate" || state.options.preVote) return false;
+  return !isVoter(configurationOf(state), from) && isUpToDate(lastLog, lastEntryId(state.log));
 }
 
 export function onRequestVoteResponse(state: RaftState, message: RequestVoteResponse): void {
@@ -283,6 +296,21 @@ export function isSticky(state: RaftState, candidate: NodeId): boolean {
   if (state.role === "leader") return checkQuorum;
   const until = checkQuorum ? state.stickyUntil : state.promisedUntil;
   return candidate !== state.lastLeader && state.now < until;
+}
+
+/**
+ * Returns the entry that a candidate's log must match or exceed to get this server's vote. That is the last one (section 5.4.1). But a
+ * server that is not electable requires only its committed entries. Otherwise it could block the only possible candidate forever, if that
+ * candidate's joint configuration needs its vote.
+ *
+ * This is safe. Its acknowledgement of a later entry counts only in a joint configuration that follows the entry, so a majority of the old
+ * voters has the entry, too. A candidate without the entry also lacks that configuration, and needs a majority of the old voters.
+ */
+function requiredEntry({ configurations, commitIndex, options, log }: RaftState): EntryId {
+  if (isElectable(configurations, commitIndex, options.id)) return lastEntryId(log);
+  const term = termAt(log, commitIndex);
+  assert(term !== undefined, "the term of the last committed entry is known");
+  return { term, index: commitIndex };
 }
 
 /** Whether this server belongs to a cluster. A server with an empty disk must not help to elect a leader. */

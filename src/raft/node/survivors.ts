@@ -157,15 +157,24 @@ function assertAllKnown(
 }
 
 /**
- * Whether the survivors can elect `candidate`. It must be electable, and a quorum of its voters must have survived with logs no newer than
- * its own.
+ * Whether the survivors can elect `candidate`. It must be electable, and a quorum of its voters must have survived and grant their votes, as
+ * in `requiredEntry` of the core.
  */
 function canWin(candidate: Survivor, survivors: readonly Survivor[]): boolean {
-  const { configurations } = candidate.state;
-  if (!isElectable(configurations, storedCommit(candidate.state), candidate.id)) return false;
-  const voters = survivors.filter((each) => isUpToDate(lastOf(candidate), lastOf(each)));
-  const configuration = activeConfiguration(configurations);
+  if (!mayLead(candidate)) return false;
+  const voters = survivors.filter((each) => isUpToDate(requiredBy(candidate), requiredBy(each)));
+  const configuration = activeConfiguration(candidate.state.configurations);
   return hasQuorum(configuration, (id) => voters.some((voter) => voter.id === id));
+}
+
+function mayLead({ id, state }: Survivor): boolean {
+  return isElectable(state.configurations, storedCommit(state), id);
+}
+
+/** Returns the id of the last entry, or of the last committed one if the survivor cannot be elected. */
+function requiredBy(survivor: Survivor): EntryId {
+  const end = logEndOf(survivor.state, storedCommit(survivor.state));
+  return entryIn(end, mayLead(survivor) ? end.lastIndex : end.commitIndex);
 }
 
 function assertSameCluster(survivor: Survivor, best: Survivor): void {
@@ -181,11 +190,6 @@ function assertSameCluster(survivor: Survivor, best: Survivor): void {
 
 function refuseIfAny(names: readonly string[], problem: string): void {
   if (names.length > 0) throw refused(`${names.join(", ")}: ${problem}`);
-}
-
-/** Returns the id of the last log entry. */
-function lastOf({ state: { runs, snapshot, lastIndex } }: Survivor): EntryId {
-  return { term: runs.at(-1)?.term ?? snapshot.lastIncluded.term, index: lastIndex };
 }
 
 function refused(reason: string): RaftError {

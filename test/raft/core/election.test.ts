@@ -266,6 +266,32 @@ test("rule 17: a learner grants a pre-vote", () => {
   expect(a.sentOf("PreVoteResponse")).toMatchObject([{ voteGranted: true }]);
 });
 
+test.each([
+  ["a learner", "bc", "a", [1, 1], false],
+  ["a learner", "bc", "a", [1, 2], true],
+  ["a voter", "abc", "", [1, 2], false],
+] as const)(
+  "rule 17: %s of %s+%s with two committed entries of three answers the log %j with %s",
+  (_, voters, learners, [term, index], isGranted) => {
+    const setup = { voters, learners, term: 2, log: [1, 1, 2], commit: 2 };
+    const request = from("b", 3).requestVote([term, index]);
+    expect(granted(new Server(setup).advance(ELECTION_MS).receive(request))).toBe(isGranted);
+  },
+);
+
+test.each([
+  ["gives it a vote", "bc", "abc"],
+  ["takes its vote", "abc", "bc"],
+])(
+  "rule 17: a server requires its last entry if an uncommitted configuration %s",
+  (_, voters, next) => {
+    const last = configurationEntry({ term: 2, index: 3 }, configuration(next));
+    const a = new Server({ voters, term: 2, log: [...entries(1, [1, 1]), last], commit: 2 });
+    expect(granted(a.advance(ELECTION_MS).receive(from("b", 3).requestVote([1, 2])))).toBe(false);
+    expect(granted(a.receive(from("b", 3).requestVote([2, 3])))).toBe(true);
+  },
+);
+
 test("a candidate requests votes from the other voters, not from learners", () => {
   const a = candidate({ voters: "abcd", learners: "x" });
   a.timeOut();

@@ -1,6 +1,7 @@
 /** Membership changes (section 6; thesis, chapter 4). */
 
 import { describe, expect, test } from "vitest";
+import { lastEntryId } from "../../../../src/raft/core/log.ts";
 import { isRemoved } from "../../../../src/raft/core/membership.ts";
 import type { ChangeAnswer } from "../../../../src/raft/core/ready.ts";
 import { cancel, change, changeOf, inForce, steps, type Letters } from "../support/change.ts";
@@ -613,4 +614,50 @@ describe("removal", () => {
     );
     expect(inForce(network.server("d"))).toBe("abcd");
   });
+});
+
+test("rule 17: a new member without a vote does not block the election with its uncommitted entries", () => {
+  const network = new Network({ blank: "d" }).elect("a");
+  const [a, c, d] = [network.server("a"), network.server("c"), network.server("d")];
+  // Only a gets the joint configuration.
+  network.drops = (message) => message.from === "a" && a.state.configurations.length > 2;
+  change(a, { add: "d" });
+  network.settle().isolate("a");
+  // Only d gets the entry of the next leader.
+  network.drops = (message) =>
+    [message.from, message.to].includes("a") ||
+    (message.type === "AppendEntries" && message.to === "c");
+  network.elect("b");
+  expect([a, c, d].map(inForce)).toEqual(["abcd|abc", "abc", "abc"]);
+  expect([a, c, d].map(({ state }) => lastEntryId(state.log).term)).toEqual([1, 1, 2]);
+
+  network.heal().drops = (message) => [message.from, message.to].includes("b");
+  network.advance(20 * ELECTION_MS);
+
+  expect([a, c, d].map(inForce)).toEqual(["abcd", "abcd", "abcd"]);
+});
+
+test.each([
+  ["d", [2, 9], "waits for", 2],
+  ["d", [1, 1], "waits for", 2],
+  ["d", [0, 0], "does not wait for", 3],
+  ["b", [2, 9], "does not wait for", 3],
+] as const)(
+  "rule 15: without PreVote, a candidate of abc that %s asks with the log %j %s its next election",
+  (rival, last, _, term) => {
+    const a = new Server({ term: 1, log: [1], options: { preVote: false } }).timeOut();
+    a.receive(from(rival, 2).requestVote(last));
+    expect(a.advance(2 * ELECTION_MS).state.currentTerm).toBe(term);
+    expect(a.advance(4 * ELECTION_MS).state.currentTerm).toBeGreaterThan(2);
+  },
+);
+
+test("rule 15: with PreVote, a candidate does not wait for a rival that it does not know", () => {
+  const a = new Server({ term: 1, log: [1] }).timeOut();
+  a.receive(from("b", 2).preVoteResponse(true));
+  const { role, electionDeadline } = a.state;
+
+  a.receive(from("d", 2).requestVote([2, 9]));
+
+  expect([role, a.state.electionDeadline]).toEqual(["candidate", electionDeadline]);
 });

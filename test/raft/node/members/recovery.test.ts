@@ -85,10 +85,21 @@ describe("the member that a new cluster begins with", () => {
 });
 
 describe("a recovery is refused", () => {
+  const { voters: votersOutgoing } = configurationOf(["n1", "n2", "n3"]);
+  const joining = configurationOf(["n1", "n2", "n3", "n4"], { votersOutgoing });
+  const { id, state } = survivor("n4", [2, 4]);
+  const learner = { id, state: { ...state, runs: [...state.runs, { term: 3, firstIndex: 4 }] } };
+
   test.each<[string, readonly Survivor[], readonly string[], string]>([
     [
       "if a majority still exists",
       [survivor("n1", [2, 5]), survivor("n2", [2, 9])],
+      ["n3"],
+      "a majority still exists",
+    ],
+    [
+      "if a majority needs a new member whose later entries are not committed",
+      [survivor("n1", [2, 5], joining), survivor("n2", [2, 4]), learner],
       ["n3"],
       "a majority still exists",
     ],
