@@ -50,7 +50,7 @@ export function storageConformance(
     try {
       await test(run);
     } finally {
-      await run.storage.close();
+      await run.close();
       await fixture.dispose();
     }
   });
@@ -462,25 +462,29 @@ const SNAPSHOT_TESTS: Tests<Run> = {
 /** An open storage of the fixture, with helpers to write and to reopen it. */
 class Run {
   readonly fixture: StorageFixture;
-  #storage: Storage;
+  #storage: Storage | undefined;
   #sequence = 0;
 
   constructor(fixture: StorageFixture) {
     this.fixture = fixture;
-    this.#storage = fixture.create();
   }
 
+  /** Is created when a case needs it. Some databases open their files at once, and only a storage that was opened closes them. */
   get storage(): Storage {
-    return this.#storage;
+    return (this.#storage ??= this.fixture.create());
+  }
+
+  async close(): Promise<void> {
+    await this.#storage?.close();
   }
 
   async open(identity: StorageIdentity = IDENTITY): Promise<OpenedStorage> {
-    return await this.#storage.open(identity);
+    return await this.storage.open(identity);
   }
 
   write(fields: Partial<Omit<Write, "sequence">>): Promise<void> {
     this.#sequence += 1;
-    return this.#storage.write({
+    return this.storage.write({
       sequence: this.#sequence,
       hardState: undefined,
       truncateFrom: undefined,
@@ -492,14 +496,14 @@ class Run {
   }
 
   async again(identity?: StorageIdentity): Promise<OpenedStorage> {
-    await (this.fixture.crash?.() ?? this.#storage.close());
+    await (this.fixture.crash?.() ?? this.close());
     this.renew();
     return await this.open(identity);
   }
 
   /** Replaces the storage with a new one on the same data. */
   renew(): void {
-    this.#storage = this.fixture.create();
+    this.#storage = undefined;
     this.#sequence = 0;
   }
 
@@ -509,12 +513,12 @@ class Run {
 
   /** Reads entries and returns `index:term` of each. */
   async read(from: number, to: number, maxBytes = 1_000_000): Promise<readonly string[]> {
-    const entries = await this.#storage.readEntries({ from, to, maxBytes });
+    const entries = await this.storage.readEntries({ from, to, maxBytes });
     return entries.map(({ index, term }) => `${index}:${term}`);
   }
 
   async switchTo(snapshot: SnapshotMeta, fields: Partial<Write> = {}): Promise<void> {
-    await this.#storage.stageChunk(snapshot.id, 0, Buffer.from(snapshot.id));
+    await this.storage.stageChunk(snapshot.id, 0, Buffer.from(snapshot.id));
     await this.write({ ...fields, snapshot });
   }
 }

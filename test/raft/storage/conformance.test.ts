@@ -52,6 +52,25 @@ test("the cases that a fixture cannot run are skipped", async () => {
   ]);
 });
 
+// `new Level(folder)` opens its files by itself, and would still do that while the fixture removes the folder.
+test("the suite creates no storage that it does not open", async () => {
+  const unopened = new Set<object>();
+  const cases = storageConformance(async (disk = new MemoryDisk()) => ({
+    create() {
+      const storage = memoryStorage(disk);
+      const start = storage.open.bind(storage);
+      storage.open = (identity) => (unopened.delete(storage), start(identity));
+      unopened.add(storage);
+      return storage;
+    },
+    dispose,
+  }));
+
+  for (const { run } of cases) await run({ skip() {} });
+
+  expect(unopened.size).toBe(0);
+});
+
 function kill(kind: string) {
   const module = new URL(`killed.mjs?${kind}`, import.meta.url);
   const cases = storageConformance(async () => ({ create: memoryStorage, module, dispose }));
