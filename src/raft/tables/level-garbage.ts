@@ -46,10 +46,11 @@ interface Slice {
 
 export class Garbage {
   readonly #database: Opened["database"];
-  /** Number of batches written so far. `#probed` and `#swept` hold this number as of the start of the last probes and the last sweep. */
+  /** Number of batches written so far. `#swept` holds this number as of the start of the last sweep. */
   #batches = 0;
-  #probed = -1;
   #swept = -1;
+  /** The state at the last probes. A write buffer can become a file without another batch, and its garbage shows only then. */
+  #probed = { batches: -1, files: "" };
   #probes = { endedAt: 0, durationMs: 0 };
   /** The slices that the current sweep has not compacted yet. */
   #unswept: Slice[] = [];
@@ -103,6 +104,11 @@ export class Garbage {
     await this.#running;
   }
 
+  /** LevelDB's human-readable list of its table files. */
+  get #files(): string {
+    return this.#database.getProperty("leveldb.sstables");
+  }
+
   /**
    * Waits until the open iterators are closed. Returns `false` if one stays open, for example during a backup. An iterator keeps the old
    * files of the database alive, so a compaction would only take more space.
@@ -117,8 +123,8 @@ export class Garbage {
   }
 
   async #compactWorst(): Promise<void> {
-    const batches = this.#batches;
-    if (this.#probed === batches) return;
+    const seen = { batches: this.#batches, files: this.#files };
+    if (this.#probed.batches === seen.batches && this.#probed.files === seen.files) return;
     const startedAt = systemClock.now();
     const worst: Slice[] = [];
     let garbageBytes = 0;
@@ -139,8 +145,10 @@ export class Garbage {
     this.#probes = { endedAt: now, durationMs };
     if (garbageBytes >= Math.max(MIN_GARBAGE_BYTES, MIN_DATABASE_SHARE * totalBytes)) {
       for (const slice of worst) if (!(await this.#compact(slice))) return;
+      // The files of these compactions get no probes, because a wrong estimate would then cause one compaction after another.
+      seen.files = this.#files;
     }
-    this.#probed = batches;
+    this.#probed = seen;
   }
 
   async #sweep(): Promise<void> {
@@ -163,8 +171,7 @@ export class Garbage {
   async #removeLeftovers(): Promise<void> {
     // `checkFiles` reports a folder that is gone.
     const names = await readdir(this.#database.location).catch(() => []);
-    const files = this.#database.getProperty("leveldb.sstables");
-    const listed = new Set(files.match(/^ \d+(?=:)/gm)?.map(Number));
+    const listed = new Set(this.#files.match(/^ \d+(?=:)/gm)?.map(Number));
     const unlisted = names.filter(
       (name) => name.endsWith(".ldb") && !listed.has(parseInt(name, 10)),
     );
@@ -173,10 +180,9 @@ export class Garbage {
     if (isLeft && (await this.#awaitReaders())) await this.#database.compactRange(END, END, BINARY);
   }
 
-  /** Splits the keys into slices where the files begin. It parses LevelDB's human-readable file list; a misread key only shifts a slice. */
+  /** Splits the keys into slices where the files begin. A misread key only shifts a slice. */
   #slices(): readonly Slice[] {
-    const files = this.#database.getProperty("leveldb.sstables");
-    const starts = [...files.matchAll(/^ \d+:\d+\['(.*?)' @ \d+ : \d+ \.\. /gm)]
+    const starts = [...this.#files.matchAll(/^ \d+:\d+\['(.*?)' @ \d+ : \d+ \.\. /gm)]
       .map(([, key = ""]) => key.replaceAll(/\\x([\da-f]{2})/g, (_, hex: string) => byteOf(hex)))
       .toSorted()
       .map((key) => Buffer.from(key, "latin1"));

@@ -4,31 +4,36 @@
 import { randomBytes } from "node:crypto";
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { Level } from "level";
+import { afterEach, expect, onTestFinished, test, vi } from "vitest";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import type { Database } from "../../../src/raft/tables/level-database.ts";
 import { levelTables } from "../../../src/raft/tables/level.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 import { MIB } from "../../support/disks.ts";
 
 const codec = { encode: (value: Uint8Array) => value, decode: (bytes: Uint8Array) => bytes };
 
+afterEach(() => void vi.restoreAllMocks());
+
 async function open(folder: string) {
   const tables = levelTables(folder);
   const table = tables.table("values", codec);
-  const { durable } = tables;
+  const { durable, files } = tables;
   if (durable === undefined) throw new Error("the tables are not durable");
   const index = await durable.open("store");
   onTestFinished(() => durable.close());
-  return { table, durable, index };
+  return { table, durable, files, index };
 }
 
 /** Returns tables with 16 MiB in `count` records. Their keys contain what LevelDB prints between keys. */
-async function filled(count: number) {
+async function filled(count: number, flushes = 8) {
   const folder = await temporaryFolder();
-  const { table, durable } = await open(folder);
+  const { table, durable, files } = await open(folder);
   const keys = Array.from({ length: count }, (_, at) => `é\n' @ 1 : 1 ${1_000_000 + at}`);
   for (const [at, key] of keys.entries()) {
     table.set(key, randomBytes((16 * MIB) / count));
-    if ((at + 1) % (count / 8) === 0) await durable.flush(1, []);
+    if ((at + 1) % (count / flushes) === 0) await durable.flush(1, []);
   }
   const usedMib = async (): Promise<number> => {
     let bytes = 0;
@@ -36,7 +41,13 @@ async function filled(count: number) {
       bytes += (await stat(join(folder, name)).catch(() => undefined))?.size ?? 0;
     return bytes / MIB;
   };
-  return { folder, table, durable, keys, usedMib };
+  return { folder, table, durable, files, keys, usedMib };
+}
+
+/** Ends the pause between two rounds of probes. */
+function skipPause(): void {
+  const later = systemClock.now() + 60_000;
+  vi.spyOn(systemClock, "now").mockReturnValue(later);
 }
 
 test.each([64, 16_384])(
@@ -63,6 +74,78 @@ test("the space of values that were replaced by short ones returns", async () =>
   await durable.reclaim?.("usual");
 
   expect(await usedMib()).toBeLessThan(2);
+});
+
+test("the space returns although LevelDB is still turning its write buffer into a file", async () => {
+  let release: (() => void) | undefined;
+  const released = new Promise<void>((resolve) => (release = resolve));
+  const prototype = Level.prototype as Database;
+  vi.spyOn(prototype, "compactRange").mockImplementationOnce(async function (
+    this: Database,
+    ...range
+  ) {
+    await released;
+    await this.compactRange(...range);
+  });
+  const { table, durable, keys, usedMib } = await filled(64, 1);
+  for (const key of keys) table.delete(key);
+  await durable.flush(2, []);
+
+  const reclaiming = durable.reclaim?.("usual");
+  release?.();
+  await reclaiming;
+
+  expect(await usedMib()).toBeLessThan(2);
+});
+
+test("garbage that leaves the write buffer after a probe is found without another write", async () => {
+  const { table, durable, keys, usedMib } = await filled(64, 1);
+  await durable.reclaim?.("usual");
+  // The buffer may have half the size of the state.
+  const added = keys.slice(0, 24).map((key) => `added ${key}`);
+  for (const key of added) table.set(key, randomBytes(MIB / 4));
+  await durable.flush(2, []);
+  for (const key of added) table.delete(key);
+  await durable.flush(3, []);
+  skipPause();
+  await durable.reclaim?.("usual");
+  const before = await usedMib();
+
+  skipPause();
+  await durable.reclaim?.("urgent");
+
+  expect(before).toBeGreaterThan(21);
+  expect(await usedMib()).toBeLessThan(18);
+});
+
+test("a member with a full disk rewrites nothing after it has sent its files", async () => {
+  const { durable, files } = await filled(64);
+  skipPause();
+  await durable.reclaim?.("thorough");
+  let sent = 0;
+  for await (const part of files?.read(() => undefined) ?? []) sent += part.length;
+  // Each compaction of a slice begins with a delete.
+  const writes = vi.spyOn(Level.prototype, "del");
+
+  skipPause();
+  await durable.reclaim?.("thorough");
+
+  expect(sent).toBeGreaterThan(16 * MIB);
+  expect(writes).not.toHaveBeenCalled();
+});
+
+test("a wrong estimate of the garbage does not cause one compaction after another", async () => {
+  const { durable } = await filled(64, 1);
+  vi.spyOn(Level.prototype as Database, "approximateSize").mockResolvedValue(64 * MIB);
+  const writes = vi.spyOn(Level.prototype, "del");
+  await durable.reclaim?.("usual");
+  const compactions = writes.mock.calls.length;
+
+  skipPause();
+  await durable.reclaim?.("usual");
+
+  expect(compactions).toBeGreaterThan(0);
+  expect(writes).toHaveBeenCalledTimes(compactions);
 });
 
 test("the space of a few scattered records returns if the disk is full", async () => {
