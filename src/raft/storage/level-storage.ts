@@ -38,6 +38,9 @@ const inUse = new WeakMap<object, Set<string>>();
  *
  * LevelDB silently drops a damaged part of its log, so a member could forget its vote. A file `guard` in its folder therefore counts the
  * writes, and the start fails with `RAFT_CORRUPT` if the database has fewer.
+ *
+ * If a worker thread creates the database, import `level` in the main thread, too. Otherwise Node unloads LevelDB when the worker ends,
+ * although its compaction thread may still run.
  */
 export function levelStorage(db: LevelDatabase): Storage {
   if (typeof db?.getMany !== "function")

@@ -2,9 +2,13 @@
 
 import { createRequire } from "node:module";
 import { arch, platform, totalmem } from "node:os";
+import { isMainThread } from "node:worker_threads";
 import type koffiModule from "koffi";
 import { cannotLoad } from "../errors.ts";
 import { HAS_LIBC } from "./platform.ts";
+
+/** A flag of dlopen(3). */
+const RTLD_LAZY = 1;
 
 /** Cache of the loaded C functions, by declaration. A process that waits for a folder calls one of them many times a second. */
 const functions = new Map<string, (...values: readonly unknown[]) => unknown>();
@@ -37,6 +41,24 @@ function loadKoffi(): typeof koffiModule {
     return require("koffi") as typeof koffiModule;
   } catch (cause) {
     throw cannotLoad("koffi", cause);
+  }
+}
+
+/**
+ * Keeps the addons whose paths match in memory until the process ends. Node unloads an addon when the last worker thread that has loaded it
+ * ends (nodejs/node#25577). That crashes the process if a native thread of the addon is still running. Never throws.
+ */
+export function keepLoaded(addon: RegExp): void {
+  if (isMainThread) return;
+  try {
+    for (const path of Object.keys(createRequire(import.meta.url).cache)) {
+      if (!addon.test(path)) continue;
+      // The system counts the references to a library, and this one is never released.
+      if (HAS_LIBC) callLibc("void *dlopen(const char *, int)", path, RTLD_LAZY);
+      else loadKoffi().load("kernel32.dll").func("void *LoadLibraryW(str16)")(path);
+    }
+  } catch {
+    // Windows needs koffi only for this. A rare crash when a thread ends is less harmful than a member that cannot start.
   }
 }
 

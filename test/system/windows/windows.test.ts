@@ -133,6 +133,12 @@ test("a blocked rename succeeds when the file becomes free, and fails if the fil
   expect(await quorate(`export --endpoints ${address}`).ends()).toContain("hello");
 });
 
+test("LevelDB stays loaded after the thread of a member has ended", async () => {
+  const output = await new WindowsNode("restarts.mjs").ends();
+
+  expect(output.match(/(?<=is loaded: )\w+/g)).toEqual(["true", "true"]);
+});
+
 test("a member with peers on other hosts logs once that Windows is for development", async () => {
   const port = await freePorts();
   // In this form, the addresses count as those of other hosts, although no packet leaves the machine.
