@@ -272,9 +272,12 @@ test("files are renamed and removed through folders.ts, which waits while they a
   expect(using.map(({ path }) => path)).toEqual(["src/raft/util/folders.ts"]);
 });
 
-test("only one source file uses msgpackr", () => {
-  const using = sourcesIn("src").filter(({ text }) => text.includes('from "msgpackr'));
-  expect(using.map(({ path }) => path)).toEqual(["src/raft/codec/msgpack.ts"]);
+test("only one source file and its types use msgpackr", () => {
+  const using = sourcesIn("src").filter(({ text }) => /(?:from |import[ (])"msgpackr/.test(text));
+  expect(using.map(({ path }) => path)).toEqual([
+    "src/raft/codec/msgpack.ts",
+    "src/raft/codec/msgpackr.d.ts",
+  ]);
 });
 
 /** Returns the numbers of the rules in a list. */

@@ -24,8 +24,6 @@ const USAGE = `usage: npm run tool -- differential [options]
 interface Setup extends Habits {
   readonly place: "process" | "thread";
   readonly stackKb: number;
-  /** Whether msgpackr may use its native code. */
-  readonly isNative: boolean;
 }
 
 type Options = Pick<Task, "seed" | "commands" | "every">;
@@ -33,24 +31,10 @@ type Checksums = Readonly<Record<string, string>>;
 
 /** The first one is the reference. */
 const SETUPS: readonly Setup[] = [
-  { place: "process", stackKb: 984, isNative: true, maxBatch: 500, isRestless: false },
-  { place: "thread", stackKb: 16_384, isNative: false, maxBatch: 1, isRestless: true },
-  {
-    place: "process",
-    stackKb: 250,
-    isNative: false,
-    maxBatch: 50,
-    maxChangedBytes: 2 ** 24,
-    isRestless: true,
-  },
-  {
-    place: "thread",
-    stackKb: 500,
-    isNative: true,
-    maxBatch: 10,
-    maxChangedBytes: 2000,
-    isRestless: true,
-  },
+  { place: "process", stackKb: 984, maxBatch: 500, isRestless: false },
+  { place: "thread", stackKb: 16_384, maxBatch: 1, isRestless: true },
+  { place: "process", stackKb: 250, maxBatch: 50, maxChangedBytes: 2 ** 24, isRestless: true },
+  { place: "thread", stackKb: 500, maxBatch: 10, maxChangedBytes: 2000, isRestless: true },
 ];
 
 const PROGRAM = join(import.meta.dirname, "member.js");
@@ -86,27 +70,22 @@ async function main(args: readonly string[]): Promise<number> {
 
 /** Runs a member, and returns its checksums. */
 async function run(setup: Setup, task: Task): Promise<readonly Checksums[]> {
-  const { place, stackKb, isNative, maxBatch, maxChangedBytes } = setup;
-  const env = { ...process.env, MSGPACKR_NATIVE_ACCELERATION_DISABLED: String(!isNative) };
+  const { place, stackKb, maxBatch, maxChangedBytes } = setup;
   const argv = [JSON.stringify(task)];
   const resourceLimits = { stackSizeMb: stackKb / 1024 };
   const member =
     place === "thread"
-      ? new Worker(PROGRAM, { argv, env, resourceLimits, stdout: true })
+      ? new Worker(PROGRAM, { argv, resourceLimits, stdout: true })
       : spawn(process.execPath, [`--stack-size=${stackKb}`, PROGRAM, ...argv], {
-          env,
           stdio: ["ignore", "pipe", "inherit"],
         });
   member.once("error", (error: Error) => process.stderr.write(`${error.stack}\n`));
   const exit = new Promise((resolve) => member.once("exit", resolve));
   const [output, code] = await Promise.all([text(member.stdout), exit]);
-  const [hasNative, ...lines] = output.trim().split("\n");
-  const decoder = hasNative === "true" ? "native" : "JavaScript";
+  const lines = output.split("\n").slice(0, -1);
   const tables =
     maxChangedBytes === undefined ? "memory" : `LevelDB with ${maxChangedBytes} bytes of changes`;
-  print(
-    `${place}, stack of ${stackKb} KiB, ${decoder} decoder, batches of up to ${maxBatch}, ${tables}`,
-  );
+  print(`${place}, stack of ${stackKb} KiB, batches of up to ${maxBatch}, ${tables}`);
   if (code !== 0)
     throw new Error(`this member has failed after ${lines.length * task.every} commands`);
   return lines.map((line) => JSON.parse(line) as Checksums);

@@ -4,7 +4,6 @@
  */
 
 import { createHash } from "node:crypto";
-import { isNativeAccelerationEnabled } from "msgpackr";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
@@ -134,7 +133,6 @@ async function run(task: Task): Promise<void> {
   const member = new Member(task);
   const [log, results] = [createHash("sha1"), createHash("sha1")];
   const commands: AppliedCommand[] = [];
-  print(isNativeAccelerationEnabled);
   await member.open();
   for (const command of oddLog(task.seed, task.commands)) {
     const { index, payload } = command;

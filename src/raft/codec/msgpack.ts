@@ -3,10 +3,14 @@
  * plain MessagePack, which any implementation can read.
  */
 
-// The main entry point would load native code, which the bundle of a client cannot carry. Only `server/server.ts` loads it.
-import { Packr } from "msgpackr/pack";
+// This entry point is a separate copy without native code. The other entry points share their extensions and their decoder with the
+// service, and the native decoder (msgpackr-extract 3.0.7) can return wrong texts while another thread loads it.
+import { Packr as ExportedPackr } from "msgpackr/index-no-eval";
 import { RaftError } from "../errors.ts";
 import { isObject } from "../util/check-options.ts";
+
+/** With `ssr.noExternal`, the development server of Vite 8 runs that UMD file as an ES module. The file then sets a global variable instead. */
+const Packr = ExportedPackr ?? Reflect.get(globalThis, "msgpackr").Packr;
 
 /**
  * `useRecords: false` avoids structures that only msgpackr can read. Without `copyBuffers`, decoded bytes are views of the
