@@ -193,6 +193,8 @@ async function runOnWorkers(
   if (unfinished.size > 0 && !options.json)
     process.stdout.write(`\nUnfinished seeds, which do not count: ${[...unfinished].join(", ")}\n`);
   // After that, SIGINT ends the program at once.
-  setTimeout(() => process.off("SIGINT", onInterrupt), REPEATED_SIGNAL_MS).unref();
+  const grace = setTimeout(() => process.off("SIGINT", onInterrupt), REPEATED_SIGNAL_MS);
+  // Node removes the listener before it exits, so the repeated signal would kill a program that exits earlier.
+  if (!isInterrupted) grace.unref();
   return isInterrupted;
 }

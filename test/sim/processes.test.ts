@@ -90,17 +90,22 @@ test("Ctrl-C ends a batch of runs, which prints its summary, also if npm repeats
   const options = "--runs 100000 --seconds 1 --nodes 1 --workers 1 --json";
   const args = [built("main.js"), ...options.split(" ")];
   const child = spawn(process.execPath, args, { stdio: ["ignore", "pipe", "ignore"] });
+  const exit = once(child, "exit");
   const lines: string[] = [];
   for await (const line of createInterface(child.stdout)) {
     lines.push(line);
     if (lines.length > 1) continue;
+    // The repeated signal can come at any moment, also when the program has nothing left to do.
+    const until = performance.now() + 200;
     child.kill("SIGINT");
-    // Two signals at the same moment would arrive as one.
-    setTimeout(() => child.kill("SIGINT"), 5);
+    const timer = setInterval(
+      () => (performance.now() < until ? child.kill("SIGINT") : clearInterval(timer)),
+      1,
+    );
   }
   const summary = JSON.parse(lines.at(-1) ?? "") as { seeds: number; verdict: string };
   expect(summary).toMatchObject({ seeds: lines.length - 1, verdict: "ok" });
-  expect(child.exitCode ?? (await once(child, "exit"))[0]).toBe(130);
+  expect(await exit).toEqual([130, null]);
 });
 
 test("--time ends a run that is not finished, and a batch without a finished run fails", async () => {
