@@ -10,7 +10,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { workflow, type Flow } from "../../../src/index.ts";
 import { decode } from "../../../src/raft/codec/msgpack.ts";
 import { encodeCommand, STORE_NAME } from "../../../src/store/protocol/commands.ts";
@@ -30,6 +30,7 @@ import type { Request, StartOptions } from "../process/small-heap.ts";
 
 const TIMEOUT_MS = 30 * 60_000;
 const EMBEDDED = fileURLToPath(new URL("../process/embedded-member.mjs", import.meta.url));
+const HALTING = fileURLToPath(new URL("../process/halting-member.mjs", import.meta.url));
 const INDEXED = fileURLToPath(new URL("../process/indexed-machine.mjs", import.meta.url));
 
 /** The data of a job needs the most memory if one character makes V8 keep all others in two bytes. */
@@ -665,27 +666,31 @@ async function stageOf({ folder }: SmallMember): Promise<string> {
 }
 
 describe("crashes", () => {
-  test(
-    "a member survives kills while it stages and moves changes",
+  test.for(["staging", "moving"])(
+    "a member survives a kill while it is %s changes, and further kills",
     { timeout: TIMEOUT_MS },
-    async () => {
+    async (stage) => {
       const [member] = await SmallMember.cluster("n1");
       await writeMassExpiry(member);
+      vi.stubEnv("HALT_WHILE", stage);
+      onTestFinished(() => void vi.unstubAllEnvs());
 
-      const stages: string[] = [];
-      for (let ms = 1000; !stages.includes("moving") || stages.at(-1) === "staging"; ms *= 1.15) {
+      await member.start({ program: HALTING });
+      await expect(member.survives(delay(120_000, 0, { ref: false }))).rejects.toThrow(
+        `halts while ${stage}`,
+      );
+      expect(await stageOf(member)).toBe(stage);
+      // These kills hit the recovery, and the rest of the log.
+      for (let ms = 1000; ms < 5000; ms *= 1.15) {
         await member.start();
         await member.survives(delay(ms));
         await member.kill();
-        stages.push(await stageOf(member));
-        expect(ms, stages.join()).toBeLessThan(120_000);
       }
       await member.start();
 
       const { entries } = await member.survives(new Clients(member).kv.range());
       expect(entries).toMatchObject([{ key: "last" }]);
-      expect(stages).toContain("staging");
-      report(`${stages.length} kills`, member);
+      report(`a kill while ${stage}`, member);
     },
   );
 

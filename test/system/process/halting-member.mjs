@@ -1,0 +1,23 @@
+/** Runs `quorate`, but kills the process while it is "staging" or "moving" changes, as `HALT_WHILE` says. A timer can miss both moments. */
+
+import { writeSync } from "node:fs";
+import { Database } from "../../../dist/src/raft/tables/database.js";
+import { BOUNDS } from "../../../dist/src/raft/util/bounds.js";
+
+// Each large command now needs the stage. With the usual limit, that depends on when the flushes begin.
+BOUNDS.changedBytes = 2 ** 19;
+
+/** Number of batches of that stage that are written before the kill. */
+let left = 50;
+
+const write = Reflect.get(Database.prototype, "write");
+Database.prototype.write = async function (meta, ...rest) {
+  // Only the batches of these two stages keep the last meta record.
+  const stage = meta === this.meta && (meta.isMoving ? "moving" : "staging");
+  await write.call(this, meta, ...rest);
+  if (stage !== process.env.HALT_WHILE || (left -= 1) > 0) return;
+  writeSync(2, `halts while ${stage}\n`);
+  process.kill(process.pid, "SIGKILL");
+};
+
+await import("../../../dist/src/tools/cli/main.js");
