@@ -1,6 +1,8 @@
 /** Tests that the command line never passes the control characters of an application to the terminal. */
 // @module-tag slow
 
+import { syncBuiltinESMExports } from "node:module";
+import os from "node:os";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/index.ts";
 import { Client } from "../../../src/store/client/client.ts";
@@ -15,10 +17,15 @@ const SHOWN = String.raw`a\u001b[31m\u0007\r\n\t\u007f\u009b\u202e\u2066z`;
 /** Matches control characters other than the line breaks and tabs of the output itself. */
 const RAW = /(?![\n\t])[\p{Cc}\p{Bidi_Control}]/u;
 
-vi.mock("node:os", async (original) => ({ ...(await original()), hostname: () => EVIL }));
-
 /** Starts a member in which each name, key, value, host and reason is `EVIL`. */
 async function startStore() {
+  // `vi.mock` would not reach the built modules, and would stay in the sources that later test files share.
+  const spy = vi.spyOn(os, "hostname").mockReturnValue(EVIL);
+  syncBuiltinESMExports();
+  onTestFinished(() => {
+    spy.mockRestore();
+    syncBuiltinESMExports();
+  });
   const [address, data] = [`127.0.0.1:${await freePorts()}`, await temporaryFolder()];
   const member = startMember("node", "--id", "n1", "--peers", `n1=${address}`, "--data", data);
   await untilLed([member]);
@@ -49,6 +56,7 @@ test("store rule 109: all commands show control characters in escaped form, and 
   expect(JSON.parse((await run("kv", "get", EVIL, "--json")).stdout)).toMatchObject({
     value: EVIL,
   });
+  expect(await client.listLeases()).toMatchObject([{ host: EVIL }]);
   for (const command of [
     ["kv", "range"],
     ["kv", "range", "--json"],
