@@ -622,8 +622,11 @@ describe("workflows", () => {
 const expiring = (n: number) =>
   ({ type: "put", key: String(n).padEnd(1000, "-"), value: 1, ttlMs: 10_000 }) as const;
 
-/** Gives the only member of a cluster no state, and a log whose last entry lets 60,000 long keys expire. */
-async function writeMassExpiry({ folder, address }: SmallMember): Promise<void> {
+/** The value shows if this change is lost or applied twice. */
+const lasting = (n: number) => ({ type: "append", key: long(n), value: "+" }) as const;
+
+/** Gives the only member of a cluster no state, and a log of large transactions with 60,000 expired keys and 60,000 lasting ones. */
+async function writeLargeChanges({ folder, address }: SmallMember): Promise<void> {
   await using node = await RaftNode.start({
     id: "n1",
     members: [{ id: "n1", address }],
@@ -641,13 +644,11 @@ async function writeMassExpiry({ folder, address }: SmallMember): Promise<void> 
   const propose = (command: StoreCommand) =>
     node.propose(encodeSessionCommand({ type: "plain", payload: encodeCommand(command) }));
   await node.waitForLeader();
-  await forEach(
-    60,
-    (part) => propose(transaction(times(1000, (n) => expiring(1000 * part + n)))),
-    4,
-  );
+  const partAt = (part: number) =>
+    times(500, (n) => 500 * part + n).flatMap((n) => [expiring(n), lasting(n)]);
+  await forEach(120, (part) => propose(transaction(partAt(part))), 4);
   await delay(10_100);
-  await propose({ type: "put", key: "last", value: 1 });
+  await propose({ type: "put", key: "last", value: "last" });
 }
 
 /** Returns what a member was doing with its staged changes when it was killed. */
@@ -665,13 +666,20 @@ async function stageOf({ folder }: SmallMember): Promise<string> {
   return meta?.at(-1) === 0xc3 ? "moving" : staged === undefined ? "empty" : "staging";
 }
 
+/** Returns how many keys have each value. */
+async function countValues({ kv }: Clients): Promise<Record<string, number>> {
+  const counts: Record<string, number> = {};
+  for await (const { value } of kv.scan()) counts[String(value)] = (counts[String(value)] ?? 0) + 1;
+  return counts;
+}
+
 describe("crashes", () => {
   test.for(["staging", "moving"])(
     "a member survives a kill while it is %s changes, and further kills",
     { timeout: TIMEOUT_MS },
     async (stage) => {
       const [member] = await SmallMember.cluster("n1");
-      await writeMassExpiry(member);
+      await writeLargeChanges(member);
       vi.stubEnv("HALT_WHILE", stage);
       onTestFinished(() => void vi.unstubAllEnvs());
 
@@ -688,8 +696,10 @@ describe("crashes", () => {
       }
       await member.start();
 
-      const { entries } = await member.survives(new Clients(member).kv.range());
-      expect(entries).toMatchObject([{ key: "last" }]);
+      expect(await member.survives(countValues(new Clients(member)))).toEqual({
+        "+": 60_000,
+        last: 1,
+      });
       report(`a kill while ${stage}`, member);
     },
   );
