@@ -7,15 +7,16 @@ import { BOUNDS } from "../../../dist/src/raft/util/bounds.js";
 // Each large command now needs the stage. With the usual limit, that depends on when the flushes begin.
 BOUNDS.changedBytes = 2 ** 19;
 
-/** Number of batches of that stage that are written before the kill. */
-let left = 50;
+/** The kill follows the first batch with a key of the test that lasts. So the other ones are still missing, and a wrong recovery shows. */
+const hasLastingKey = ([path]) => /~keys\/\d+語/.test(path);
 
 const write = Reflect.get(Database.prototype, "write");
-Database.prototype.write = async function (meta, ...rest) {
+Database.prototype.write = async function (meta, changes, options) {
   // Only the batches of these two stages keep the last meta record.
   const stage = meta === this.meta && (meta.isMoving ? "moving" : "staging");
-  await write.call(this, meta, ...rest);
-  if (stage !== process.env.HALT_WHILE || (left -= 1) > 0) return;
+  const batch = [...changes];
+  await write.call(this, meta, batch, options);
+  if (stage !== process.env.HALT_WHILE || !batch.some(hasLastingKey)) return;
   writeSync(2, `halts while ${stage}\n`);
   process.kill(process.pid, "SIGKILL");
 };
