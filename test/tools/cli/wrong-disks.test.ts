@@ -135,7 +135,7 @@ test("a member that was added and has stopped cannot be replaced before its new 
 });
 
 test("founders name the address of a forgotten process once, and go on when it has stopped", async () => {
-  const { at, path, start, stop, members } = await cluster();
+  const { at, path, start, stop } = await cluster();
   for (const id of ["n1", "n2"]) {
     await stop(id);
     await rm(path(id), { recursive: true });
@@ -149,8 +149,12 @@ test("founders name the address of a forgotten process once, and go on when it h
   );
 
   await start("n3", "new", "n3").shows(/listens on/);
-  // This takes its timeout, in which the two processes of n3 send their states many times.
-  expect(await members("--timeout", "1000")).toMatchObject({ code: 1 });
+  // This takes its timeout, in which the two processes of n3 send their states many times. It asks only n1, because the old n3 may still
+  // believe that it leads.
+  expect(await quorate("members", "--timeout", "1000", "--endpoints", at(0))).toMatchObject({
+    code: 1,
+    stdout: expect.stringContaining("does not belong to a cluster yet"),
+  });
   await stop("n3");
 
   expect(await quorate("status", "--ready", "--endpoints", at(0))).toMatchObject({ code: 0 });
