@@ -1,8 +1,7 @@
 /** Tests what is special about `Request` and `Response` (http rule 17). `test/package/frameworks.test.ts` uses real frameworks. */
 
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import { expect, test, vi } from "vitest";
+import { collectGarbage } from "../../support/garbage.ts";
 import { Members, PATIENCE } from "./support.ts";
 
 const MIB = 2 ** 20;
@@ -122,8 +121,7 @@ test("a large response counts toward the limit until it is read, cancelled, abor
   expect(front.timers(60_000)).toHaveLength(4);
   // The signal of a request stops working when the request is collected.
   await fetch(post("keys/get", '{"key":"small"}'));
-  setFlagsFromString("--expose-gc");
-  (runInNewContext("gc") as () => void)();
+  collectGarbage();
 
   expect(await read.json()).toMatchObject({ value });
   await cancelled.body?.cancel();

@@ -3,15 +3,12 @@
 
 import { PassThrough } from "node:stream";
 import { setImmediate } from "node:timers/promises";
-import { setFlagsFromString } from "node:v8";
-import { runInNewContext } from "node:vm";
 import { expect, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { readBody } from "../../../src/store/util/web.ts";
+import { collectGarbage } from "../../support/garbage.ts";
 
 test("a body that arrives byte by byte does not keep an object for each byte (http rule 11)", async () => {
-  setFlagsFromString("--expose-gc");
-  const collectGarbage = runInNewContext("gc") as () => void;
   const request = new PassThrough();
   const body = readBody({ headers: {}, openBody: () => request }, systemClock);
   const bytes = Array.from({ length: 10_000 }, (_, at) => at % 251);
