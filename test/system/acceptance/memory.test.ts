@@ -669,7 +669,10 @@ async function stageOf({ folder }: SmallMember): Promise<string> {
 /** Returns how many keys have each value. */
 async function countValues({ kv }: Clients): Promise<Record<string, number>> {
   const counts: Record<string, number> = {};
-  for await (const { value } of kv.scan()) counts[String(value)] = (counts[String(value)] ?? 0) + 1;
+  for await (const { value } of kv.scan()) {
+    const text = value as string;
+    counts[text] = (counts[text] ?? 0) + 1;
+  }
   return counts;
 }
 
