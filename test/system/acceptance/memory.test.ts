@@ -625,6 +625,9 @@ const expiring = (n: number) =>
 /** The value shows if this change is lost or applied twice. */
 const lasting = (n: number) => ({ type: "append", key: long(n), value: "+" }) as const;
 
+const largeChange = (part: number) =>
+  transaction(times(500, (n) => 500 * part + n).flatMap((n) => [expiring(n), lasting(n)]));
+
 /** Gives the only member of a cluster no state, and a log of large transactions with 60,000 expired keys and 60,000 lasting ones. */
 async function writeLargeChanges({ folder, address }: SmallMember): Promise<void> {
   await using node = await RaftNode.start({
@@ -644,9 +647,7 @@ async function writeLargeChanges({ folder, address }: SmallMember): Promise<void
   const propose = (command: StoreCommand) =>
     node.propose(encodeSessionCommand({ type: "plain", payload: encodeCommand(command) }));
   await node.waitForLeader();
-  const partAt = (part: number) =>
-    times(500, (n) => 500 * part + n).flatMap((n) => [expiring(n), lasting(n)]);
-  await forEach(120, (part) => propose(transaction(partAt(part))), 4);
+  await forEach(120, (part) => propose(largeChange(part)), 4);
   await delay(10_100);
   await propose({ type: "put", key: "last", value: "last" });
 }
