@@ -99,8 +99,8 @@ export type { Connected, ConnectOptions } from "./store/embed/connect.ts";
 export type { Embedded, EmbeddedMember } from "./store/embed/embed.ts";
 export type { EmbedOptions } from "./store/embed/options.ts";
 export type { MemberEvents } from "./store/embed/supervisor.ts";
+export type * from "./store/protocol/errors.ts";
 export { STORE_NAME } from "./store/protocol/commands.ts";
-export type { DataIssue } from "./store/protocol/errors.ts";
 export type { JobPriority } from "./store/protocol/job-operations.ts";
 export type { SubscriptionInfo } from "./store/protocol/jobs.ts";
 export type { JobState } from "./store/protocol/results.ts";
@@ -141,13 +141,15 @@ export type {
 } from "./store/protocol/job-arguments.ts";
 export { valueFromJson } from "./store/protocol/plain-data.ts";
 export { valueToJson } from "./store/protocol/values.ts";
-export type { StandardSchema } from "./store/protocol/schemas.ts";
+export type { StandardSchema } from "./raft/util/schemas.ts";
 export type { PlainValue, Plain } from "./store/protocol/values.ts";
 
+export { defineState } from "./raft/json/definition.ts";
+export { isRefusal, Refusal } from "./raft/util/refusal.ts";
 export type { CallOptions, ReadOptions } from "./raft/client/options.ts";
 export type { LogIndex } from "./raft/core/types.ts";
 export { isRaftError, RaftError } from "./raft/errors.ts";
-export type { ErrorCodes, LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
+export type { DataIssue, ErrorCodes, LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
 export type { Logger } from "./raft/interfaces/logger.ts";
 export type {
   MemberChange,

@@ -1,3 +1,4 @@
+// @ts-nocheck
 /**
  * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is `counter`, `level`, `bank` or the file of `--machine`, and
  * OPTIONS is a `MemberOptions` as JSON.

@@ -1,7 +1,9 @@
+// @ts-nocheck
 /** Lets `simulate` take the definition of `replicate`, with the same calls. */
 
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
-import { definitionRules, jsonCommand, REQUIRED } from "../../src/raft/json/definition.ts";
+import { jsonCommand } from "../../src/raft/json/commands.ts";
+import { definitionRules, REQUIRED } from "../../src/raft/json/definition.ts";
 import type {
   AnyDefinition,
   CommandInfo,

@@ -1,7 +1,7 @@
 /** The requests of a simulated client, and functions that format and copy their values. */
 
 import { inspect } from "node:util";
-import { commandFrom } from "../../src/raft/json/definition.ts";
+import { commandFrom, MARK } from "../../src/raft/json/commands.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
 
 export type Request =
@@ -31,7 +31,8 @@ export function requestText(request: Request): string {
 
 function commandText(command: Uint8Array): string {
   const text = Buffer.from(command).toString();
-  return commandFrom(text) ? oneLine(text) : bytesText(command);
+  const isNamed = text.startsWith(MARK.raw) && commandFrom(text) !== undefined;
+  return isNamed ? oneLine(text.slice(1).replace("\t", " ")) : bytesText(command);
 }
 
 function oneLine(text: string): string {

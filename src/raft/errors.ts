@@ -70,6 +70,13 @@ export interface LeaderHint {
   readonly address: string;
 }
 
+/** A part of some data that does not fit its schema. */
+export interface DataIssue {
+  readonly message: string;
+  /** The names of the fields and the positions in arrays that lead to this part. */
+  readonly path: readonly (string | number)[];
+}
+
 /** Optional properties of a `RaftError`. */
 export interface RaftErrorOptions {
   readonly outcome?: Outcome | undefined;
@@ -93,6 +100,8 @@ export class RaftError extends Error {
   readonly outcome: Outcome | undefined;
   /** The member to ask instead. Only set if the code is `RAFT_NOT_LEADER` and the leader is known. */
   readonly leader: LeaderHint | undefined;
+  /** The first 20 problems in the data. Only set if the code is `RAFT_INVALID_COMMAND` and a schema or an index refuses the data. */
+  declare readonly issues?: readonly DataIssue[];
 
   /** Creates an error, for example in a storage or a transport of your own. */
   constructor(code: RaftErrorCode, message: string, options: RaftErrorOptions = {}) {

@@ -4,7 +4,14 @@ export type { FoundingRecord } from "./core/founding.ts";
 export type { PeerStatus } from "./core/status.ts";
 export type { LogIndex, Role, Term } from "./core/types.ts";
 export { isRaftError, RaftError } from "./errors.ts";
-export type { ErrorCodes, LeaderHint, Outcome, RaftErrorCode, RaftErrorOptions } from "./errors.ts";
+export type {
+  DataIssue,
+  ErrorCodes,
+  LeaderHint,
+  Outcome,
+  RaftErrorCode,
+  RaftErrorOptions,
+} from "./errors.ts";
 export { systemClock } from "./interfaces/clock.ts";
 export type { Clock, Timer } from "./interfaces/clock.ts";
 export { jsonState } from "./json/json-state.ts";
@@ -66,8 +73,12 @@ export type { NodeOptions, RepairOptions } from "./node/node.ts";
 export type { NodeLimits, SnapshotPolicy } from "./node/options.ts";
 export type { Discover } from "./interfaces/transport.ts";
 export type { Diagnostics, NodeStatus } from "./node/status.ts";
-export { isRefusal, jsonCommand, Refusal } from "./json/definition.ts";
-export type { CommandInfo, Definition, JsonCommand } from "./json/definition.ts";
+export { jsonCommand } from "./json/commands.ts";
+export type { JsonCommand } from "./json/commands.ts";
+export { defineState } from "./json/definition.ts";
+export type { CommandInfo, Definition } from "./json/definition.ts";
+export { isRefusal, Refusal } from "./util/refusal.ts";
+export type { StandardSchema } from "./util/schemas.ts";
 export type { ReplicateOptions, ServiceOptions } from "./service/options.ts";
 export { replicate } from "./service/replicate.ts";
 export type { Replica, Replicated } from "./service/replicate.ts";

@@ -15,7 +15,7 @@ import type {
 } from "../../simulator/cluster/application.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import { ClientChecks } from "./client-checks.ts";
-import { MARK } from "../../../src/raft/json/definition.ts";
+import { MARK } from "../../../src/raft/json/commands.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import { codeFor } from "../../simulator/cluster/rollout.ts";
 import { definitionClient } from "../definition.ts";

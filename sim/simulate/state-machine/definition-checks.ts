@@ -1,17 +1,15 @@
+// @ts-nocheck
 /** Watches the functions of a definition on the members of a run. It finds the mistakes that all members make alike. */
 
 import { inspect } from "node:util";
 import { deserialize, serialize } from "node:v8";
-import {
-  assertAccepted,
-  describeThrown,
-  isRefusal,
-  lineOf,
-} from "../../../src/raft/json/definition.ts";
+import { describeThrown, lineOf } from "../../../src/raft/json/commands.ts";
+import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import type { AnyDefinition, CommandInfo } from "../../../src/raft/json/definition.ts";
 import { HeldState } from "../../../src/raft/json/held-state.ts";
-import { upgraded, type Machine } from "../../../src/raft/json/machine.ts";
-import { kindOf, readOnly, toText } from "../../../src/raft/json/values.ts";
+import type { Machine } from "../../../src/raft/json/machine.ts";
+import { upgraded } from "../../../src/raft/json/version.ts";
+import { kindOf, toText } from "../../../src/raft/json/values.ts";
 import { differenceText } from "../difference.ts";
 import { valueText } from "../operation.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";

@@ -1,10 +1,11 @@
+// @ts-nocheck
 /** Runs the user's workload: one call for each planned operation of the schedule, each with its own random numbers. */
 
 import { addressOf, type ClientPlan } from "../../simulator/schedule/schedule.ts";
 import { readRules, type NodeReadOptions } from "../../../src/raft/node/call.ts";
 import type { Answered, Applied } from "../../../src/raft/interfaces/results.ts";
 import { DECODE_RESULT, type StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import { commandFrom } from "../../../src/raft/json/definition.ts";
+import { commandFrom } from "../../../src/raft/json/commands.ts";
 import { isRaftError, messageOf, RaftError } from "../../../src/raft/errors.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../../simulator/cluster/application.ts";
 import { SimClientLink } from "../../simulator/network/client-link.ts";

@@ -62,6 +62,7 @@ export function observedStorage(
       return "nowhere";
     },
     dropAside: async () => undefined,
+    openScratch: () => storage.openScratch?.(),
     checkFiles: async () => await storage.checkFiles?.(),
     close: () => storage.close(),
   };

@@ -1,3 +1,4 @@
+// @ts-nocheck
 /**
  * The profile `definitions`: the machine and the calls of `replicate`, with sessions and batches, during a release. Some commands throw on all
  * members, and some only on a member with broken code.

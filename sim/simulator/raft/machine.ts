@@ -3,7 +3,7 @@
  * It also keeps the last large commands, so that some snapshots have several chunks.
  */
 
-import { jsonCommand, resultFrom } from "../../../src/raft/json/definition.ts";
+import { lineOf, MARK, resultFrom } from "../../../src/raft/json/commands.ts";
 import { jsonState } from "../../../src/raft/json/json-state.ts";
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
 import type { Schedule } from "../schedule/schedule.ts";
@@ -61,13 +61,15 @@ export function jsonChecksumMachine(): ChecksumMachine {
   const machine = jsonState({
     name: "test",
     initial: { head: { checksum: 0 }, records: empty },
-    apply({ head, records }, command: string) {
-      const table = {
-        get: (key: string) => (records[key] === undefined ? undefined : bytesFrom(records[key])),
-        set: (key: string, value: Uint8Array) => (records[key] = textFrom(value)),
-      };
-      head.checksum = applyTo(table, bytesFrom(command));
-      return head;
+    commands: {
+      add({ head, records }, command: string) {
+        const table = {
+          get: (key: string) => (records[key] === undefined ? undefined : bytesFrom(records[key])),
+          set: (key: string, value: Uint8Array) => (records[key] = textFrom(value)),
+        };
+        head.checksum = applyTo(table, bytesFrom(command));
+        return head;
+      },
     },
   });
   const state = () => machine.query();
@@ -75,11 +77,10 @@ export function jsonChecksumMachine(): ChecksumMachine {
     ...wrapped(machine as unknown as ChecksumMachine),
     // These checks expect only commands in the log. The profile `definitions` has the decisions of the leader, too.
     extension: undefined,
-    checkCommand: () => undefined,
     apply(commands) {
       const encoded = commands.map((each) => ({
         ...each,
-        payload: jsonCommand(textFrom(each.payload)),
+        payload: Buffer.from(MARK.parsed + lineOf("add", textFrom(each.payload))),
       }));
       return (machine.apply(encoded) as unknown as string[]).map(
         (line) => (resultFrom(line) as { checksum: number }).checksum,

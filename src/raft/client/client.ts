@@ -18,10 +18,12 @@ import type {
   CommandOf,
   QueryOf,
   ReadArguments,
+  ResultFor,
   ResultOf,
 } from "../interfaces/results.ts";
 import { resultFor, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
+import type { MachineOf } from "../json/json-state.ts";
 import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
@@ -44,7 +46,7 @@ const VERIFY_TIMEOUT_MS = 3_600_000;
  * ```
  *
  * In TypeScript, `connect<Counter>` derives the types of queries, results and answers from the state machine `Counter`. Without a
- * type argument, they are `unknown`.
+ * type argument, they are `unknown`. For the members of `replicate`, pass the type of their definition, and encode commands with `jsonCommand`.
  *
  * Calls reject with a `RaftError`. Its `outcome` is `"rejected"` only if the command certainly has no effect, now or
  * later. The most common codes are:
@@ -73,14 +75,16 @@ const VERIFY_TIMEOUT_MS = 3_600_000;
  * the client's commands and reads reject with `RAFT_ROLLED_BACK` until a new cluster takes over. A local read rejects only after the client
  * has noticed the rollback. Until then, a rolled-back member looks like a member that lags.
  */
-export class RaftClient<Machine extends StateMachine = StateMachine> implements AsyncDisposable {
+export class RaftClient<
+  Machine extends StateMachine | { readonly commands: object } = StateMachine,
+> implements AsyncDisposable {
   readonly #calls: Calls;
 
   /**
    * Creates a client from one `host:port` address, several addresses, or an options object. The client connects on its first call; use
    * `waitForLeader` to wait for the cluster. Throws `RAFT_INVALID_OPTION`.
    */
-  static connect<Machine extends StateMachine = StateMachine>(
+  static connect<Machine extends StateMachine | { readonly commands: object } = StateMachine>(
     this: void,
     options: ConnectOptions,
   ): RaftClient<Machine> {
@@ -103,14 +107,19 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
    * Rejects with `RAFT_APPLY_FAILED` and the outcome `"unknown"` if the command was applied, but its result is not plain data
    * or is longer than 8 MiB.
    */
-  propose(command: CommandOf<Machine>, options?: CallOptions): Promise<Applied<ResultOf<Machine>>> {
+  propose<Given extends CommandOf<MachineOf<Machine>>>(
+    command: Given,
+    options?: CallOptions,
+  ): Promise<
+    Applied<ResultFor<Given, CommandOf<MachineOf<Machine>>, ResultOf<MachineOf<Machine>>>>
+  > {
     return orReject(() => {
       if (!(command instanceof Uint8Array)) {
         const text = `a command must be a Uint8Array, not ${format(command)}`;
         throw rejection("RAFT_INVALID_COMMAND", text);
       }
       return this.#calls
-        .propose(new Uint8Array(command), acceptResult<ResultOf<Machine>>, options)
+        .propose(new Uint8Array(command), acceptResult<never>, options)
         .then(({ index, result }) => ({ index, result: resultFor(command, result) }));
     });
   }
@@ -124,10 +133,12 @@ export class RaftClient<Machine extends StateMachine = StateMachine> implements 
    * 8 MiB.
    */
   read(
-    ...asked: ReadArguments<QueryOf<Machine>, ReadOptions>
-  ): Promise<Answered<AnswerOf<Machine>>> {
+    ...asked: ReadArguments<QueryOf<MachineOf<Machine>>, ReadOptions>
+  ): Promise<Answered<AnswerOf<MachineOf<Machine>>>> {
     const [query, options] = asked as [query?: unknown, options?: ReadOptions];
-    return orReject(() => this.#calls.read(query, acceptAnswer<AnswerOf<Machine>>, options));
+    return orReject(() =>
+      this.#calls.read(query, acceptAnswer<AnswerOf<MachineOf<Machine>>>, options),
+    );
   }
 
   /** Returns the status of the connected node, which is not necessarily the leader. */

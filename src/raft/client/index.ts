@@ -1,6 +1,8 @@
 /** Exports of `quorate/raft-clients`: clients for any state machine. */
 
 export { RaftClient } from "./client.ts";
+export { jsonCommand } from "../json/commands.ts";
+export { isRefusal } from "../util/refusal.ts";
 export { MemberClient } from "./member-client.ts";
 export { TcpClientLink } from "../transport/tcp-client.ts";
 export type { TcpClientLinkOptions } from "../transport/tcp-client.ts";

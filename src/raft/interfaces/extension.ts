@@ -3,11 +3,13 @@
  * version can change it.
  */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex, NodeId, Term } from "../core/types.ts";
+import { RaftError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { StateFiles } from "./state-files.ts";
 import type { AppliedCommand, LeaderTask, LedCluster, StateMachine } from "./state-machine.ts";
+import type { ScratchFile } from "./storage.ts";
 import type { Wait } from "./waiting.ts";
 
 /** A state machine as the node calls it. Every `StateMachine` is one, because all additions are optional. */
@@ -41,6 +43,10 @@ export interface Extension<Result = unknown> {
    * the command is rejected with `RAFT_INVALID_COMMAND`.
    */
   encodeCommand?(command: Uint8Array, isOfLeaderTask?: boolean): Uint8Array;
+  /** Returns the payload that enters the log in place of a caller's. If it throws, the command is rejected as by `checkCommand`. */
+  readonly prepareCommand?: ((payload: Uint8Array) => Uint8Array) | undefined;
+  /** Returns whether a payload is the result of `prepareCommand`. Only members may send such a payload. It must not throw. */
+  readonly isPrepared?: ((payload: Uint8Array) => boolean) | undefined;
   /** Returns how many writes a command contains. Default 1. Only metrics use it. It must not throw, whatever the bytes are. */
   readonly writesIn?: (payload: Uint8Array) => number;
   /**
@@ -164,31 +170,56 @@ export interface LedMembers {
 export interface Supervised {
   /** Log index of the last entry that may have changed the state. */
   readonly changedAt: LogIndex;
-  /** Names a value that a snapshot would change, if the last snapshot or comparison has met one. */
+  /** Names a value that a snapshot would change, while the state has one. `snapshot` then throws `Unserializable`. */
   readonly unfit: string | undefined;
   /** Called once, before all other methods of the machine. */
   start(host: MachineHost): void;
+  onTurn(now: number): void;
   /** Says why the state may be wrong, after an exception. The node then answers no call from it, and takes no snapshot. */
   readonly doubt: string | undefined;
-  /** Time in milliseconds for which members in doubt wait for one that may have applied the command. */
-  readonly doubtMs: number;
-  /** Whether only another state can end the doubt. */
+  /** Says how an operator can end the doubt. */
+  readonly wayOut: string;
+  /** Whether the state is known to be wrong, and must not reach another member. */
   readonly isWrong: boolean;
-  /** Whether a leader must append no commands until its next decision. */
-  readonly holdsCommands: boolean;
+  /** Whether the node should replace the wrong state with that of another member. */
+  readonly wantsRepair: boolean;
+  /** Whether the machine waits for an operator. `Announcer.waitingFor` says why. */
+  readonly needsOperator: boolean;
+  /** Returns whether the leader of this term must append no commands until its next decision. */
+  holdsCommands(term: Term): boolean;
   /** A snapshot should soon replace the log up to this index, because later code may be unable to apply it. */
   readonly snapshotThrough: LogIndex;
+  /** A snapshot should not replace the log up to this index early, because other code may still have to apply it. */
+  readonly unsureThrough: LogIndex;
   /** Returns a command that the leader appends ahead of all waiting ones. The next call comes after it was applied. */
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;
   /** Runs if the node's option of this name returns nothing. */
   whileLeading: LeaderTask;
 }
 
+/** The error with which a snapshot ends if it would change a value. It does not stop the node. */
+export class Unserializable extends RaftError {
+  constructor(problem: string) {
+    super("RAFT_UNSUPPORTED", `the state cannot be saved, because ${problem}`);
+  }
+}
+
 /** The node of a `Supervised` machine. */
 export interface MachineHost {
+  readonly id: NodeId;
   readonly load?: MachineLoad;
   readonly clock: Clock;
   readonly logger: Logger;
+  readonly scratch: ScratchFile | undefined;
+  /** The last index of the log and the member's term, at the start. */
+  readonly logAtStart: { readonly index: LogIndex; readonly term: Term };
+  /** Returns the log index of the snapshot with which a restart would begin. */
+  savedIndex(): LogIndex;
+  leader(): NodeId | undefined;
+  /** Returns the space in bytes that new data may still take, if the storage measures it. */
+  roomBytes(): number | undefined;
+  /** Saves the last snapshot and the entries after it as a backup. Resolves with its place, or `undefined` if the storage keeps none. */
+  keepLog(): Promise<string | undefined>;
 }
 
 /** The work of a machine on a large state. The machine writes these fields, and the node reads them in each turn. */

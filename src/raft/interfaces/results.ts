@@ -26,6 +26,17 @@ export type ReadArguments<Query, Options> = unknown extends Query
 /** The type of a state machine's results. */
 export type ResultOf<Machine> = Machine extends StateMachine<infer Result> ? Result : never;
 
+/** The result of the command `Given`. It is `Result`, unless each type in `Command` names a result of its own. */
+export type ResultFor<Given, Command, Result> = Command extends unknown
+  ? "~result" extends keyof Command
+    ? Given extends Command
+      ? NonNullable<Command["~result"]> extends [infer Own]
+        ? Own
+        : never
+      : never
+    : Result
+  : never;
+
 /** The type of a state machine's commands. */
 export type CommandOf<Machine> =
   Machine extends StateMachine<unknown, never, unknown, infer Command> ? Command : Uint8Array;

@@ -57,6 +57,20 @@ export interface EntryRange {
 }
 
 /**
+ * A file of ASCII lines that is written without a sync. It survives the end of a process. After a power cut, or in a copy of the storage,
+ * it is empty instead of out of date.
+ *
+ * @internal
+ */
+export interface ScratchFile {
+  /** The whole lines that the file had when it was opened. */
+  readonly found: string;
+  append(text: string): void;
+  /** If the process is killed meanwhile, the file has a part of `text`. */
+  replace(text: string): void;
+}
+
+/**
  * Persists the log, the vote and the snapshots of one member. `keyValueStorage` implements it on four methods of a database.
  *
  * **Writes** are atomic and ordered. The node may call `write` again before earlier calls have resolved; the storage keeps the
@@ -127,7 +141,7 @@ export interface Storage {
   recordFounding(record: FoundingRecord): Promise<void>;
 
   /**
-   * Saves a backup next to the log before a repair replaces the state. Resolves with the backup's location, which is shown to the operator.
+   * Saves a backup next to the log before a repair replaces the state, or an operator gives up commands. Resolves with the backup's location, which is shown to the operator.
    * If a storage omits this method, a repair discards the former state.
    */
   keepAside?(backup: Backup): Promise<string>;
@@ -140,6 +154,13 @@ export interface Storage {
    * next `open` does not find them. The node calls this method every second and after a failure, and ignores a rejection.
    */
   checkFiles?(): Promise<string | undefined>;
+
+  /**
+   * Opens the scratch file until `close`. Called at most once, after `open`.
+   *
+   * @internal
+   */
+  openScratch?(): ScratchFile | undefined;
 
   /** Waits for running operations and releases all resources. Calls after the first have no further effect. */
   close(): Promise<void>;

@@ -1,9 +1,16 @@
 /**
- * Makes the decisions that depend on the code of all members: which exceptions count, when a field of `initial` is logged, and when the next
- * version comes into force. Each member reports to the leader outside of the log, and the leader writes a `Decision` to the log.
+ * Makes the decisions that depend on the code of all members: which exceptions count, and when the next version comes into force. Each member
+ * reports to the leader outside of the log, and the leader writes a `Decision` to the log.
+ *
+ * A command may fail only if no caller has heard that it succeeded. A majority of exceptions does not show that: the leader may have had other
+ * code, and all members may have a typo since their restart. Only a leader answers callers, and the log names each leader before it takes
+ * commands. So one rule is enough: **the last of these leaders must have taken the command, and must have thrown when it first applied it.**
+ * That member is the *witness*. Without it, the members keep their logs and wait for other code, or for an operator.
  */
 
-import type { LogIndex } from "../core/types.ts";
+import { nameOf } from "../core/founding.ts";
+import type { LogIndex, NodeId, Term } from "../core/types.ts";
+import { messageOf } from "../errors.ts";
 import type { LedCluster } from "../interfaces/state-machine.ts";
 import type {
   Announcer,
@@ -12,38 +19,44 @@ import type {
   MachineHost,
   Supervised,
 } from "../interfaces/extension.ts";
-import { describeThrown, lineOf, MARK } from "./definition.ts";
-import { MAX_VALUE_BYTES, type Decision, type Exceptions, type Machine } from "./machine.ts";
+import { format, sizeOf } from "../util/check-options.ts";
+import { describeThrown, MARK } from "./commands.ts";
+import type { AnyDefinition } from "./definition.ts";
+import type { Decision, Exceptions, Machine } from "./machine.ts";
 import { toText } from "./values.ts";
+import { MAX_VALUE_BYTES } from "./version.ts";
 
 /** The leader's message to all members. */
 interface Notice {
-  /** Asks for the exceptions up to this log index. */
+  readonly from?: NodeId;
+  /** Set while the leader is in doubt. It asks for the exceptions up to this log index. */
   readonly asksAt?: LogIndex | undefined;
-  /** The next version, and the members that it waits for. */
-  readonly next?: readonly [version: number, waitsFor: string] | undefined;
+  /** The next version, the members that it waits for, and whether one of them needs an operator. */
+  readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
+  /** The members that need a snapshot, while the leader can make none. */
+  readonly stranded?: readonly NodeId[] | undefined;
 }
 
 /** A member's message to the leader. */
 interface Report {
   /** The last notice that it has received. */
   readonly notice?: Notice;
-  /** The answer to `asksAt`. A member whose state is known to be wrong has no say. */
-  readonly exceptions?: Exceptions | "wrong" | undefined;
-  readonly provisional?: readonly string[];
+  /** The answer to `asksAt`. */
+  readonly exceptions?: Exceptions | undefined;
+  /** The term for which it can be the witness. */
+  readonly tookIn?: Term | undefined;
+  readonly acceptFailure?: string | undefined;
   readonly failedUpgrade?: string | undefined;
 }
 
 type Reporter = LedMember & Report;
 
-/** Time in milliseconds after which a notice is sent again, and after which a member is named as silent. */
+/** Time in milliseconds after which a notice is sent again, and after which a member counts as silent. */
 const REPEAT_MS = 100;
 const SILENT_MS = 1000;
 
-/** See `Supervised.doubtMs`. */
-const DOUBT_MS = 10_000;
-
-const MAX_REPORTED_FIELDS = 100;
+/** Maximum time in milliseconds for which the leader waits for the exceptions of a member that responds. */
+const ANSWER_MS = 10_000;
 
 /** The leader rests this many times as long as `whileLeading` has taken, but at most for `MAX_REST_MS`. */
 const REST = 9;
@@ -52,23 +65,35 @@ const MAX_REST_MS = 10_000;
 export class Coordinator implements Supervised, Announcer {
   /** The highest version that this member wants in force. */
   readonly wanted: number;
-  readonly doubtMs = DOUBT_MS;
   readonly #machine: Machine;
+  readonly #acceptFailure: string | undefined;
   #notice: Notice = {};
   #report = { revision: -1, text: "" };
   #sent = { text: "", time: 0 };
-  /** The cluster time since which each member has owed this leader its exceptions. */
-  #owedSince = new Map<string, number>();
-  #term = 0;
+  /** This leader's last question about exceptions, and the cluster time at which it began to ask. */
+  #asked = { term: 0, after: 0, time: 0 };
+  /** The copy of the log for an accepted failure. */
+  #copy: { readonly after: LogIndex; isSaved: boolean; retryAt: number } | undefined;
+  #loggedUnfit: string | undefined;
   #restsUntil = -Infinity;
 
-  constructor(machine: Machine, maxVersion = Infinity) {
+  constructor(machine: Machine, { maxVersion = Infinity, acceptFailure }: AnyDefinition) {
     this.#machine = machine;
+    this.#acceptFailure = acceptFailure;
     this.wanted = Math.min(machine.newest, maxVersion);
   }
 
   start(host: MachineHost): void {
-    this.#machine.state.host = host;
+    this.#machine.start(host);
+  }
+
+  onTurn(now: number): void {
+    this.#machine.state.onTurn(now);
+    const { unfit } = this;
+    if ((unfit === undefined) === (this.#loggedUnfit === undefined)) return;
+    this.#loggedUnfit = unfit;
+    if (unfit === undefined) this.#host.logger.info("saves snapshots again");
+    else this.#host.logger.error(this.#unfitText());
   }
 
   get changedAt(): LogIndex {
@@ -79,21 +104,61 @@ export class Coordinator implements Supervised, Announcer {
     return this.#machine.snapshotThrough;
   }
 
+  get unsureThrough(): LogIndex {
+    return this.#machine.watermark?.unsureAt ?? 0;
+  }
+
   get unfit(): string | undefined {
     return this.#machine.state.unfit;
   }
 
   get doubt(): string | undefined {
-    return this.#machine.doubt;
+    return this.#machine.cause?.problem;
   }
 
   get isWrong(): boolean {
-    return this.#machine.mismatch !== undefined;
+    const { isOverruled, isLost } = this.#machine.cause ?? {};
+    return isOverruled === true || isLost === true;
   }
 
-  get holdsCommands(): boolean {
-    const { header, unlogged, doubt } = this.#machine;
-    return header.version === 0 || unlogged.length > 0 || doubt !== undefined;
+  /** A member that has shown another outcome may be the only one that knows, so it waits for an operator. */
+  get wantsRepair(): boolean {
+    const { isOverruled, wasShown } = this.#machine.cause ?? {};
+    return isOverruled === true && wasShown !== true && this.#servingLeader !== undefined;
+  }
+
+  /** No advice restarts a member with another member's code first. That code would also run the commands from before the exception. */
+  get wayOut(): string {
+    const { cause, header } = this.#machine;
+    if (cause?.isLost === true) return "";
+    const [own, last, serving] = [nameOf(this.#host.id), header.leader.id, this.#servingLeader];
+    const repair = `run "quorate repair ${own} --from ${serving}", and after that give ${own} the code of ${serving}`;
+    const isReplay = cause?.wasShown === true || cause?.isOverruled === true;
+    const back = `Start ${own} with the code that it ran before`;
+    if (serving !== undefined)
+      return cause?.wasShown
+        ? `${back}. If only ${serving} is right, ${repair}`
+        : `To go on, ${repair}`;
+    const first = isReplay
+      ? back
+      : `${nameOf(last)} was the leader, and may have acknowledged that command. Start ${nameOf(last)} with the code that it ran then`;
+    if (this.#notice.asksAt !== header.changedAt) return first;
+    const [, count] = header.exceptions;
+    const loss =
+      count === 0
+        ? "keep the state of this code"
+        : `give up ${count} ${count === 1 ? "command" : "commands"} for good`;
+    return `${first}. To ${loss} instead, start a member with QUORATE_ACCEPT_FAILURE=${tokenOf(header.exceptions)}`;
+  }
+
+  get needsOperator(): boolean {
+    const [next, , isStuck] = this.#notice.next ?? [];
+    return this.unfit !== undefined || (next === this.#machine.version + 1 && isStuck === true);
+  }
+
+  holdsCommands(term: Term): boolean {
+    const { header, cause } = this.#machine;
+    return header.leader.term !== term || header.leader.id !== this.#host.id || cause !== undefined;
   }
 
   /** A member whose start completes a deployment is ready after the switch. So its first calls do not meet the old version. */
@@ -103,66 +168,101 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   get waitingFor(): string | undefined {
-    const { version, newest, doubt } = this.#machine;
-    const [next, waitsFor] = this.#notice.next ?? [];
+    const { version, newest } = this.#machine;
+    const { next: [next, waitsFor] = [], stranded, from = "" } = this.#notice;
+    if (this.doubt !== undefined) return this.doubt;
+    if (stranded?.includes(this.#host.id) === true)
+      return `it needs a snapshot, and gets one when the state of ${nameOf(from)} can be saved again. The status of ${nameOf(from)} names the value`;
     const start = `version ${version} is in force, and version ${version + 1}`;
-    if (doubt !== undefined) return doubt;
-    if (version >= this.wanted && version < newest) return `${start} is held back by maxVersion`;
-    return next === version + 1 ? `${start} waits for ${waitsFor}` : undefined;
+    const isHeld = version >= this.wanted && version < newest;
+    const release = isHeld
+      ? `${start} is held back by maxVersion`
+      : next === version + 1 && `${start} waits for ${waitsFor}`;
+    return [this.unfit && this.#unfitText(), release].filter(Boolean).join(". Also, ") || undefined;
   }
 
   get announcement(): string {
-    const { header, revision, mismatch, failedUpgrade } = this.#machine;
+    const { header, revision, cause, failedUpgrade } = this.#machine;
     if (revision === this.#report.revision) return this.#report.text;
-    const notice = this.#notice;
-    const own = mismatch === undefined ? header.exceptions : "wrong";
-    const exceptions = notice.asksAt === header.changedAt ? own : undefined;
-    const provisional = header.provisional.slice(0, MAX_REPORTED_FIELDS);
-    const report: Report = { notice, exceptions, provisional, failedUpgrade };
+    const [notice, acceptFailure] = [this.#notice, this.#acceptFailure];
+    const isAsked = notice.asksAt === header.changedAt && cause?.isLost !== true;
+    const answer = isAsked && { exceptions: header.exceptions, tookIn: cause?.tookIn };
+    const report: Report = { notice, ...answer, acceptFailure, failedUpgrade };
     this.#report = { revision, text: JSON.stringify(report) };
     return this.#report.text;
   }
 
   onAnswer(text: string): void {
+    const [, before] = this.#notice.next ?? [];
     this.#notice = parsed(text);
     this.#report.revision = -1;
+    const [version, waitsFor, isStuck] = this.#notice.next ?? [];
+    if (isStuck === true && waitsFor !== before)
+      this.#host.logger.warn(`version ${version} waits for ${waitsFor}`);
   }
 
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined {
-    const { header, doubt, versions } = this.#machine;
+    const { header, cause, versions } = this.#machine;
     const all = members.all.map((each): Reporter => ({ ...parsed(each.announcement), ...each }));
-    if (cluster.term !== this.#term) this.#owedSince.clear();
-    this.#term = cluster.term;
     if (header.version === 0) {
-      const { version = 1, initial } = versions.get(this.wanted) ?? this.#machine.definition;
-      return encoded({ type: "begin", version, initial, hasPeers: all.length > 1 });
+      const { version, initial, commands } = versions.get(this.wanted) ?? this.#machine.definition;
+      const names = [...commands.keys()];
+      return encoded({ type: "begin", version, initial, names, hasPeers: all.length > 1 });
     }
-    const asksAt = doubt === undefined ? undefined : header.changedAt;
-    this.#tell(all, { asksAt, next: nextVersionOf(all, header.version + 1) }, cluster.time);
-    if (doubt !== undefined) return this.#confirmExceptions(all, members, cluster.time);
-    return this.#logFields(all) ?? this.#upgrade(all, cluster);
+    const stranded = all.flatMap(({ id, needsSnapshot }) => (needsSnapshot ? id : []));
+    const notice: Notice = {
+      from: this.#host.id,
+      asksAt: cause && header.changedAt,
+      next: nextVersionOf(all, header.version + 1),
+      stranded: this.unfit === undefined ? undefined : stranded,
+    };
+    this.#tell(all, notice, cluster.time);
+    if (cause !== undefined) return this.#settle(all, members, cluster);
+    if (this.holdsCommands(cluster.term)) return encoded({ type: "lead", id: this.#host.id });
+    return this.#upgrade(all, cluster);
   }
 
-  whileLeading({ time }: LedCluster): Uint8Array | undefined {
-    const { definition, state, version } = this.#machine;
-    const { host } = state;
-    if (definition.whileLeading === undefined || host === undefined) return undefined;
-    const startedAt = host.clock.now();
-    if (this.holdsCommands || startedAt < this.#restsUntil) return undefined;
+  whileLeading({ time, term }: LedCluster): Uint8Array | undefined {
+    const machine = this.#machine;
+    const { definition, version } = machine;
+    if (definition.whileLeading === undefined) return undefined;
+    const { clock, logger } = this.#host;
+    const startedAt = clock.now();
+    if (this.holdsCommands(term) || startedAt < this.#restsUntil) return undefined;
     try {
-      const command = definition.whileLeading(state.view, { time, version });
+      const due = definition.whileLeading(machine.view, { time, version });
       // JavaScript has many ways to say that nothing is due, as in `isDue && command`.
-      if (command === undefined || command === null || command === false) return undefined;
-      const bytes = Buffer.from(lineOf(command, version));
+      if (due === undefined || due === null || due === false) return undefined;
+      if (!Array.isArray(due))
+        throw new TypeError(`it must return [name, input], not ${format(due)}`);
+      const bytes = machine.parse(due[0] as string, due[1]);
       if (bytes.length <= MAX_VALUE_BYTES) return bytes;
       throw new RangeError(`its command has more than ${MAX_VALUE_BYTES} bytes`);
     } catch (error) {
-      host.logger.error(`whileLeading has failed: ${describeThrown(error)}`);
+      logger.error(`whileLeading has failed: ${describeThrown(error)}`);
       return undefined;
     } finally {
-      const now = host.clock.now();
+      const now = clock.now();
       this.#restsUntil = now + Math.min(MAX_REST_MS, REST * (now - startedAt));
     }
+  }
+
+  get #host(): MachineHost {
+    return this.#machine.state.host as MachineHost;
+  }
+
+  /** The name of the leader, if it is another member and has no doubt. */
+  get #servingLeader(): string | undefined {
+    const { from, asksAt } = this.#notice;
+    const isOther = from !== undefined && from !== this.#host.id && from === this.#host.leader();
+    return isOther && asksAt === undefined ? nameOf(from) : undefined;
+  }
+
+  #unfitText(): string {
+    const roomBytes = this.#host.roomBytes();
+    const room =
+      roomBytes === undefined ? "" : `, and has room for ${sizeOf(Math.max(0, roomBytes))} more`;
+    return `it saves no snapshot and no backup, because ${this.unfit}. The log grows${room}. Remove the value with a command, or convert it in the upgrade of a new version`;
   }
 
   #tell(all: readonly Reporter[], notice: Notice, time: number): void {
@@ -172,59 +272,71 @@ export class Coordinator implements Supervised, Announcer {
     for (const member of all) if (JSON.stringify(member.notice ?? {}) !== text) member.answer(text);
   }
 
-  /** The member that came furthest without an exception is right, because it may have acknowledged those commands. */
-  #confirmExceptions(all: Reporter[], members: LedMembers, time: number): Uint8Array | undefined {
-    const { header, state } = this.#machine;
-    const after = header.changedAt;
-    const present = all.filter(({ silentMs }) => silentMs < DOUBT_MS);
-    const answered = present.filter((each) => each.exceptions && each.notice?.asksAt === after);
-    const [best] = answered
-      .flatMap(({ exceptions: own = "wrong" }) => (own === "wrong" ? [] : [own]))
-      .toSorted((a, b) => (b[1] || Infinity) - (a[1] || Infinity) || a[0] - b[0] || a[2] - b[2]);
+  /**
+   * Ends this leader's doubt. A voter without exceptions takes over, unless a majority has thrown like the witness. So one member with other
+   * code does not silence the rest. An operator's word counts only if neither such a voter nor a witness is there.
+   */
+  #settle(
+    all: Reporter[],
+    members: LedMembers,
+    { term, time }: LedCluster,
+  ): Uint8Array | undefined {
+    const { changedAt: after, leader } = this.#machine.header;
+    if (this.#asked.term !== term || this.#asked.after !== after)
+      this.#asked = { term, after, time };
+    const answered = all.filter((each) => each.exceptions && each.notice?.asksAt === after);
+    const { exceptions } = answered.find(({ tookIn }) => tookIn === leader.term) ?? {};
+    const confirmation =
+      exceptions && encoded({ type: "exceptions", after, exceptions, isAccepted: false });
+    const alike = answered.filter((each) => each.exceptions?.join() === exceptions?.join());
+    if (members.isMajority(alike)) return confirmation;
     // A member that needs a snapshot will never run these commands.
-    const heard = present.filter((each) => answered.includes(each) || each.needsSnapshot);
-    const owing = present.filter((each) => !heard.includes(each));
-    this.#owedSince = new Map(owing.map(({ id }) => [id, this.#owedSince.get(id) ?? time]));
-    if (best?.[0] === 0) members.handOver(answered.filter((each) => each.exceptions?.[0] === 0));
-    if (best === undefined || best[0] === 0 || !members.isMajority(heard)) return undefined;
-    if ([...this.#owedSince.values()].some((since) => time < since + DOUBT_MS)) return undefined;
-    const absent = all.filter((each) => !heard.includes(each)).map(({ name }) => name);
-    if (absent.length > 0)
-      state.host?.logger.warn(`goes on after an exception without ${absent.join(", ")}`);
-    return encoded({ type: "exceptions", after, exceptions: best });
+    const isAwaited = (each: Reporter): boolean =>
+      !answered.includes(each) && !each.needsSnapshot && each.silentMs < SILENT_MS;
+    if (time < this.#asked.time + ANSWER_MS && all.some(isAwaited)) return undefined;
+    const intact = answered.filter((each) => each.exceptions?.[0] === 0 && each.canLead);
+    if (intact.length > 0) return void members.handOver(intact);
+    return confirmation ?? this.#accept(all, answered, time);
   }
 
-  /** Also logs the name of a field that is provisional on another member, if `apply` has created it here. It is real data then. */
-  #logFields(all: readonly Reporter[]): Uint8Array | undefined {
-    const { header, state, unlogged } = this.#machine;
-    const has = (name: string): boolean => Object.hasOwn(state.value, name);
-    const created = all
-      .flatMap(({ provisional = [] }) => provisional)
-      .filter((name) => has(name) && !header.logged.includes(name));
-    const names = [...new Set([...unlogged, ...created])];
-    if (names.length === 0) return undefined;
-    const decision = { type: "fields", after: header.changedAt, names } as const;
-    const values = header.provisional
-      .filter(has)
-      .map((name): [string, unknown] => [name, Reflect.get(state.value, name)]);
-    try {
-      const bytes = encoded({ ...decision, values });
-      if (bytes.length <= MAX_VALUE_BYTES) return bytes;
-      throw new RangeError(`they have more than ${MAX_VALUE_BYTES} bytes`);
-    } catch (error) {
-      state.host?.logger.error(
-        `cannot log the values of ${names.join(", ")}, so each member keeps its own: ${describeThrown(error)}. Run "quorate verify"`,
-      );
-      return encoded({ ...decision, values: [] });
-    }
+  /** Confirms the exceptions that an operator has accepted, once a copy of the log is saved. */
+  #accept(all: Reporter[], answered: Reporter[], time: number): Uint8Array | undefined {
+    const after = this.#machine.header.changedAt;
+    const exceptions = answered
+      .map((each) => each.exceptions as Exceptions)
+      .find((own) => own[0] > 0 && all.some((each) => each.acceptFailure === tokenOf(own)));
+    if (exceptions === undefined) return undefined;
+    if (this.#copy?.after === after && this.#copy.isSaved)
+      return encoded({ type: "exceptions", after, exceptions, isAccepted: true });
+    if (this.#copy?.after === after && time < this.#copy.retryAt) return undefined;
+    const copy = (this.#copy = { after, isSaved: false as boolean, retryAt: Infinity });
+    const { logger } = this.#host;
+    const loss = `the failure of ${exceptions[1]} commands, from command ${exceptions[0]} on`;
+    this.#host.keepLog().then(
+      (place) => {
+        logger.warn(
+          `accepts ${loss}. ${place ? `A copy of the log is in ${place}` : "Its storage keeps no copy of the log"}`,
+        );
+        copy.isSaved = true;
+      },
+      (error: unknown) => {
+        logger.error(
+          `does not accept ${loss}, because it cannot copy its log: ${messageOf(error)}`,
+        );
+        copy.retryAt = time + ANSWER_MS;
+      },
+    );
+    return undefined;
   }
 
   #upgrade(all: readonly Reporter[], { formatVersion = 0 }: LedCluster): Uint8Array | undefined {
-    const version = this.#machine.version + 1;
-    const initial = this.#machine.versions.get(version)?.initial;
-    if (initial === undefined || formatVersion < version) return undefined;
+    const next = this.#machine.versions.get(this.#machine.version + 1);
+    if (next === undefined || formatVersion < next.version) return undefined;
+    const { version, initial, commands } = next;
     const canAll = all.every(({ notice, failedUpgrade }) => notice && failedUpgrade === undefined);
-    return canAll ? encoded({ type: "upgrade", version, initial }) : undefined;
+    return canAll
+      ? encoded({ type: "upgrade", version, initial, names: [...commands.keys()] })
+      : undefined;
   }
 }
 
@@ -236,7 +348,13 @@ function nextVersionOf(all: readonly Reporter[], version: number): Notice["next"
     if (formatVersion < version) return `${name} (older code, or maxVersion)`;
     return failedUpgrade === undefined ? [] : `${name} (upgrade has thrown: ${failedUpgrade})`;
   });
-  return reasons.length === 0 ? undefined : [version, reasons.join(", ")];
+  const isStuck = all.some((each) => each.silentMs > SILENT_MS || each.failedUpgrade !== undefined);
+  return reasons.length === 0 ? undefined : [version, reasons.join(", "), isStuck];
+}
+
+/** Returns the value of `acceptFailure` that stands for these exceptions. */
+function tokenOf([first, count, hash]: Exceptions): string {
+  return `${first}-${count}-${hash.toString(16).padStart(8, "0")}`;
 }
 
 function encoded(decision: Decision): Uint8Array {

@@ -1,14 +1,7 @@
-/**
- * A definition: the state and the functions that a user writes. This file also encodes its commands and results.
- *
- * A command is one line of JSON. From version 2 on, its version comes first, as in `2:{"add":5}`. A result is one line, too. Other lines begin
- * with a `MARK`, with which no JSON begins.
- */
+/** A definition: the state and the commands that a user writes, with their types and their checks. */
 
 import { isAsyncFunction } from "node:util/types";
-import { isError, messageOf, RaftError, rejection } from "../errors.ts";
-import type { Outcome, RaftErrorCode } from "../errors.ts";
-import { DECODE_RESULT } from "../interfaces/state-machine.ts";
+import { rejection } from "../errors.ts";
 import {
   format,
   group,
@@ -16,12 +9,14 @@ import {
   integer,
   isObject,
   must,
-  throwIfInvalid,
+  type Rule,
   type Rules,
 } from "../util/check-options.ts";
-import { fromText, toText, type DeepReadonly } from "./values.ts";
+import { schemaRule, type InputOf, type OutputOf, type StandardSchema } from "../util/schemas.ts";
+import { isCommandName, NAME_RULE } from "./commands.ts";
+import { kindOf, type DeepReadonly } from "./values.ts";
 
-/** The third argument of a definition's `apply`. It is the same on every member. */
+/** The third argument of a command. It is the same on every member. */
 export interface CommandInfo {
   /**
    * The number of the command: unique in this cluster and ascending, with gaps. It can serve as a fencing token or an idempotency key.
@@ -35,53 +30,54 @@ export interface CommandInfo {
   readonly version: number;
 }
 
-/** A state and the function that changes it, for `replicate`, `jsonState` and `simulate`. `Previous` is the type of `previous`. */
-export interface Definition<State extends object, Command, Result, Previous = never> {
+/** A state and the commands that change it, for `replicate`, `jsonState` and `simulate`. `Previous` is the type of `previous`. */
+export interface Definition<State extends object, Commands, Previous = never> {
   /** Says what the data means, in 1 to 64 characters. Members, folders and backups with another name are refused, so never change it. */
   readonly name: string;
   /**
-   * The state before the first command, of at most 8 MB as JSON. The cluster stores each field once: you can add fields later, but another
-   * value for a stored field has no effect.
+   * The state before the first command, of at most 8 MB as JSON. The cluster stores it once, so another value has no effect later. A new
+   * field needs a new `version`.
    *
-   * The state, commands and results may contain JSON values, `undefined`, `Infinity`, `NaN`, `bigint`, `Map`, `Set`, `Date` and bytes. If
-   * `apply` puts another value into the state, `simulate` and the log name it, because a snapshot would change it.
+   * The state, inputs and results may contain JSON values, `undefined`, `Infinity`, `NaN`, `bigint`, `Map`, `Set`, `Date` and bytes. If a
+   * command puts another value into the state, the members save no snapshot until it is gone. `simulate` and the status name that value.
    */
   readonly initial: State;
   /**
-   * Changes the state, and returns the result of the command. Each member runs it, and again after a crash. So it must use no clock,
-   * randomness, I/O or variable outside of the state. Also avoid `**`, `Math.pow`, `exp`, `log` and `sin`: runtimes round them differently.
+   * The commands, by names of 1 to 128 characters. Each is a function `(state, input, info)` that changes the state and returns the result,
+   * or an object `{ input, run }` with a Standard Schema and such a function. The member that receives a call parses its input, and the log
+   * gets the output. An input that does not fit rejects with `RAFT_INVALID_COMMAND`.
+   *
+   * Each member runs the function, and again after a crash. So it must use no clock, randomness, I/O or variable outside of the state. Also
+   * avoid `**`, `Math.pow`, `exp`, `log` and `sin`: runtimes round them differently.
    *
    * Throw a `Refusal` to refuse the command. Any other exception is a bug, and fails the call with `RAFT_APPLY_FAILED` once the members
    * agree on it. In both cases, earlier changes stay.
+   *
+   * A name is a contract: its input and its result keep their types and their meaning in all versions. Its schema may get stricter.
    */
-  readonly apply: (state: State, command: Command, info: CommandInfo) => Result;
+  readonly commands: Commands;
   /**
-   * Checks a command before it enters the log, perhaps more than once. If it returns false or throws, the call rejects with
-   * `RAFT_INVALID_COMMAND`. By default, all except `null` and `undefined` is accepted.
-   */
-  readonly check?: ((command: unknown, info: Pick<CommandInfo, "version">) => boolean) | undefined;
-  /**
-   * Returns a command that is due, such as an expiry, or `undefined`. The leader calls it every one to two heartbeat intervals, and less often
-   * if it is slow. The command skips `check`. It can come twice or after other commands, so `apply` must decide again. An exception is logged.
+   * Returns a command that is due as `[name, input]`, or `undefined`. The leader calls it every one to two heartbeat intervals, and less often
+   * if it is slow. The command can come twice or after other commands, so it must decide again. An exception is logged.
    */
   readonly whileLeading?:
     | ((
         state: DeepReadonly<NoInfer<State>>,
         info: Pick<CommandInfo, "time" | "version">,
-      ) => NoInfer<Command> | undefined)
+      ) => NoInfer<unknown extends Commands ? [string, unknown?] : Call<Commands>> | undefined)
     | undefined;
   /**
-   * Raise it by one if `apply` gets a new command, or does something else for an old one. One log entry puts it in force, as soon as all
-   * members have it. A new cluster begins with it, or with `maxVersion`. Default 1. The model is the machine version of RabbitMQ's ra.
+   * Raise it by one if you add a field, or add, remove or change a command. One log entry puts it in force, as soon as all members have it.
+   * A new cluster begins with it, or with `maxVersion`. Default 1. The model is the machine version of RabbitMQ's ra.
    */
   readonly version?: number | undefined;
   /**
-   * The definition of the version before. Its functions run until the switch, so the new ones never meet an old state or command. You can
-   * remove it afterwards. A member that lacks the version in force stops with `RAFT_FORMAT_VERSION`.
+   * The definition of the version before. Its functions run until the switch, so the new ones never meet an old state. You can remove it
+   * afterwards. A member that lacks the version in force stops with `RAFT_FORMAT_VERSION`.
    */
   readonly previous?: Previous | undefined;
   /**
-   * Converts the state of `previous` at the switch, under the rules of `apply`. It returns the whole new state, or changes the old one and
+   * Converts the state of `previous` at the switch, under the rules of a command. It returns the whole new state, or changes the old one and
    * returns nothing. In that case, and by default, missing fields come from `initial`. If it throws, the state and the version stay as they were.
    */
   readonly upgrade?:
@@ -92,106 +88,172 @@ export interface Definition<State extends object, Command, Result, Previous = ne
     | undefined;
   /** Holds back the switch to any higher version, so that you can still roll back. To release it, restart the members without this option. */
   readonly maxVersion?: number | undefined;
+  /**
+   * Gives up commands that fail now, although they may have been acknowledged. The status of a member that answers no clients says how many
+   * they are, and names this value. It stands for exactly these failures, so it has no effect on later ones. The leader first saves a
+   * copy of its log in its data folder. Default in `replicate`: `QUORATE_ACCEPT_FAILURE`.
+   */
+  readonly acceptFailure?: string | undefined;
 }
 
-/** The types of the states, commands and results of a definition, and of those before it. */
-export type TypesOf<Given> = Given extends {
+/** A `Definition` as a user writes it. Its additions give each command the types of the state and of its schema, and compare it with `previous`. */
+export type CheckedDefinition<State extends object, Commands, Previous, Schemas> = Definition<
+  State,
+  Commands,
+  Previous
+> & {
+  readonly commands: {
+    readonly [Name in keyof Schemas]:
+      { readonly input: Schemas[Name]; readonly run: Run<State, Parsed<Schemas[Name]>> } | Function;
+  } & Record<string, Run<State, never> | { readonly input: StandardSchema; readonly run: unknown }>;
+} & NoInfer<KeepsContracts<Changed<Commands, CommandsOf<Previous>>>>;
+
+type Run<State, Input> = (state: NoInfer<State>, input: Input, info: CommandInfo) => unknown;
+type Parsed<Schema> = Schema extends StandardSchema ? OutputOf<Schema> : never;
+
+/** The input that a caller passes to a command. */
+export type CommandInput<Command> = Command extends { readonly input: StandardSchema }
+  ? InputOf<Command["input"]>
+  : RunInput<Command>;
+
+/** The result of a command. */
+export type CommandResult<Command> =
+  RunOf<Command> extends (...all: never) => infer Result ? Result : never;
+
+type RunOf<Command> = Command extends { readonly run: infer Given } ? Given : Command;
+type RunInput<Command> = Command extends { readonly input: infer Schema }
+  ? Parsed<Schema>
+  : Command extends (state: never, ...rest: infer Rest) => unknown
+    ? Rest extends []
+      ? undefined
+      : Rest[0]
+    : never;
+
+/** The arguments of a call after the name of its command. An input that may be `undefined` can be left out. */
+export type CallArguments<Command, Options> =
+  undefined extends CommandInput<Command>
+    ? [input?: CommandInput<Command>, options?: Options]
+    : [input: CommandInput<Command>, options?: Options];
+
+/** The name of one of these commands, with its input. */
+export type Call<Commands> = {
+  [Name in keyof Commands]: undefined extends CommandInput<Commands[Name]>
+    ? readonly [Name, DeepReadonly<CommandInput<Commands[Name]>>?]
+    : readonly [Name, DeepReadonly<CommandInput<Commands[Name]>>];
+}[keyof Commands];
+
+/** The states of a definition and of those before it. */
+export type StatesOf<Given> = Given extends {
   readonly initial: infer State;
-  readonly apply: (state: never, command: infer Command, info: never) => infer Result;
   readonly previous?: infer Previous;
 }
-  ? { state: State; command: Command; result: Result } | TypesOf<Previous>
+  ? State | StatesOf<Previous>
   : never;
 
-/** A definition without its types. @internal */
-export interface AnyDefinition extends Omit<Definition<object, unknown, unknown>, "previous"> {
-  readonly previous?: AnyDefinition | undefined;
-  readonly query?: ((state: object, query: unknown) => unknown) | undefined;
-}
+/** The commands of a definition and of those before it. */
+export type CommandsOf<Given> = [Given] extends [never]
+  ? {}
+  : Given extends { readonly commands: infer Commands; readonly previous?: infer Previous }
+    ? AllCommands<Commands, NonNullable<Previous>>
+    : {};
 
-declare const COMMAND: unique symbol;
+/** These commands, and those that only earlier versions have. */
+export type AllCommands<Commands, Previous> = [Previous] extends [never]
+  ? Commands
+  : Commands & Omit<CommandsOf<Previous>, keyof Commands>;
 
-/** The bytes of a command for `jsonState`. The `COMMAND` property carries the command's type, and does not exist at runtime. */
-export type JsonCommand<Command> = Uint8Array & { readonly [COMMAND]: Command };
+/** The names whose input or result has another type than before. */
+type Changed<Commands, Before> = {
+  [Name in keyof Commands & keyof Before & string]:
+    | Same<CommandInput<Commands[Name]>, CommandInput<Before[Name]>>
+    | Same<CommandResult<Commands[Name]>, CommandResult<Before[Name]>> extends true
+    ? never
+    : Name;
+}[keyof Commands & keyof Before & string];
+
+/** Compares by identity. Assignability would miss an optional field, and a mapped type overflows on a recursive schema. */
+type Same<A, B> =
+  (<X>() => X extends Voidless<A> ? 1 : 2) extends <X>() => X extends Voidless<B> ? 1 : 2
+    ? true
+    : false;
+type Voidless<Value> = Value extends void ? undefined : Value;
+
+type KeepsContracts<Names extends string> = [Names] extends [never]
+  ? unknown
+  : {
+      readonly previous?: `${Names} has another input or result than in previous: give it a new name`;
+    };
 
 /**
- * Refuses a command. Throw it in `apply` before any change, and `propose` rejects with a copy.
+ * Returns its argument, with the types that `replicate` would infer. Use it for a definition in a file of its own, which `replicate`,
+ * `simulate`, `scenario` and remote clients then share.
  *
  * ```ts
- * if (owners.has(seat)) throw new Refusal("SEAT_TAKEN", { owner: owners.get(seat) });
+ * export const till = defineState({
+ *   name: "till",
+ *   initial: { cents: 0 },
+ *   commands: { sell: { input: z.int(), run: (state, cents) => (state.cents += cents) } },
+ * });
  * ```
  */
-export class Refusal extends Error {
-  override readonly name: string = "Refusal";
-  /** Your own code for the reason. It never begins with `RAFT_`. */
-  readonly code: string;
-  /** Details for the caller. They may contain the same values as a result. */
-  readonly fields: Readonly<Record<string, unknown>>;
-
-  /** Throws a `TypeError` if `code` is empty or begins with `RAFT_`. */
-  constructor(code: string, fields: Readonly<Record<string, unknown>> = {}) {
-    if (typeof code !== "string" || /^(?:RAFT_|$)/.test(code))
-      throw new TypeError(`a refusal needs a code without RAFT_, not ${format(code)}`);
-    super(`the command was refused: ${code}`);
-    this.code = code;
-    this.fields = fields;
-  }
+export function defineState<State extends object, Commands, Schemas, Previous = never>(
+  definition: CheckedDefinition<State, Commands, Previous, Schemas>,
+): Definition<State, Commands, Previous> {
+  return definition;
 }
 
-/** Returns whether `error` is a `Refusal`, optionally with this code. Also recognizes those of another copy of the package. */
-export function isRefusal(error: unknown, code?: string): error is Refusal {
-  if (!isError(error) || !("fields" in error && "code" in error)) return false;
-  return (
-    (error.name === "Refusal" || error instanceof Refusal) &&
-    (code === undefined || error.code === code)
-  );
+/** @internal */
+export type AnyRun = (state: object, input: unknown, info: CommandInfo) => unknown;
+
+/** @internal */
+export type AnyCommands = Readonly<
+  Record<string, AnyRun | { readonly input: StandardSchema; readonly run: AnyRun }>
+>;
+
+/** A definition without its types. @internal */
+export interface AnyDefinition extends Omit<
+  Definition<object, AnyCommands>,
+  "previous" | "whileLeading"
+> {
+  readonly previous?: AnyDefinition | undefined;
+  readonly whileLeading?: ((state: object, info: object) => unknown) | undefined;
+  readonly query?: ((state: object, query: unknown) => unknown) | undefined;
 }
-
-/**
- * Encodes a command for this `version` of a definition. Pass the result itself to `propose`, because a copy of its bytes gets an encoded
- * result. Throws `RAFT_INVALID_COMMAND` with the path of a value that cannot be stored.
- */
-export function jsonCommand<Command>(command: Command, version: number = 1): JsonCommand<Command> {
-  throwIfInvalid(definitionRules.version("version", version));
-  const bytes: Uint8Array = Buffer.from(lineOf(command, version));
-  return Object.defineProperty(bytes, DECODE_RESULT, { value: resultFrom }) as JsonCommand<Command>;
-}
-
-/** The first characters of payloads and results that are not plain JSON. @internal */
-export const MARK = {
-  /** A payload with one command in each line. The first line names the sender. The result has one line for each command. */
-  batch: "*",
-  /** A payload with a `Decision` of the leader. */
-  decision: "=",
-  refusal: "!",
-  error: "?",
-  /** A result for which its batch has no room. The sender's member keeps it under the number that follows. */
-  kept: ">",
-} as const;
-
-/** Maximum number of characters of a command in an error message. */
-const MAX_QUOTED = 200;
 
 const synchronous = must(
   "a function without async",
   (value) => typeof value === "function" && !isAsyncFunction(value),
 );
 
+const withSchema = group({ input: schemaRule, run: synchronous }, ["input", "run"]);
+
+const commandsRule: Rule = (name, commands) => {
+  if (!isObject(commands) || !["Object", "bare"].includes(kindOf(commands)))
+    return [
+      `${name} must be a plain object with a function for each name, not ${format(commands)}`,
+    ];
+  return Object.entries(commands).flatMap(([key, command]) =>
+    isCommandName(key)
+      ? (isObject(command) ? withSchema : synchronous)(`${name}.${key}`, command)
+      : `each name in ${name} must have ${NAME_RULE}, not ${format(key)}`,
+  );
+};
+
 /** @internal */
-export const REQUIRED = ["name", "initial", "apply"] as const;
+export const REQUIRED = ["name", "initial", "commands"] as const;
 
 /** @internal */
 export const definitionRules: Rules<keyof AnyDefinition> = {
   name: identifier,
   initial: must("an object, such as { total: 0 }", isObject),
-  apply: synchronous,
-  check: synchronous,
+  commands: commandsRule,
   query: synchronous,
   whileLeading: synchronous,
   version: integer(1, 2 ** 31),
   previous: (name, value) => group(definitionRules, REQUIRED)(name, value),
   upgrade: synchronous,
   maxVersion: integer(1),
+  acceptFailure: identifier,
 };
 
 /** Returns a definition and those before it, by version. Throws `RAFT_INVALID_OPTION`. @internal */
@@ -218,71 +280,4 @@ export function versionsOf(definition: AnyDefinition): Map<number, AnyDefinition
       "the upgrade of previous would run a second time: pass another one, or undefined",
     );
   return versionsOf(previous).set(version, definition);
-}
-
-/** Encodes a command. Throws `RAFT_INVALID_COMMAND`. @internal */
-export function lineOf(command: unknown, version: number): string {
-  try {
-    const text = toText("command", command);
-    return version === 1 ? text : `${version}:${text}`;
-  } catch (cause) {
-    throw rejection("RAFT_INVALID_COMMAND", messageOf(cause), { cause });
-  }
-}
-
-/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop every member. @internal */
-export function commandFrom(line: string): { value: unknown; version: number } | undefined {
-  const [prefix = "", version = 1] = /^(\d{1,10}):/.exec(line) ?? [];
-  try {
-    return { value: fromText(line.slice(prefix.length)), version: Number(version) };
-  } catch (error) {
-    if (!(error instanceof SyntaxError)) throw error;
-    return undefined;
-  }
-}
-
-/** Runs the `check` of a definition. Throws `RAFT_INVALID_COMMAND`. @internal */
-export function assertAccepted({ check, version = 1 }: AnyDefinition, command: unknown): void {
-  try {
-    if (check ? check(command, { version }) : command !== null && command !== undefined) return;
-  } catch (cause) {
-    throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
-  }
-  const quoted = lineOf(command, 1).slice(0, MAX_QUOTED);
-  const text = `version ${version} of the state machine does not accept the command ${quoted}`;
-  throw rejection("RAFT_INVALID_COMMAND", text);
-}
-
-/** Encodes what `apply` has returned, or its refusal. Never throws. @internal */
-export function resultLine(result: unknown): string {
-  try {
-    if (result === undefined) return "";
-    if (!isObject(result) || !isRefusal(result)) return toText("result", result);
-    return MARK.refusal + toText("refusal", { code: result.code, fields: result.fields });
-  } catch (error) {
-    const text = `the command was applied, but ${describeThrown(error)}`;
-    return errorLine("RAFT_APPLY_FAILED", "unknown", text);
-  }
-}
-
-/** @internal */
-export function errorLine(code: RaftErrorCode, outcome: Outcome, message: string): string {
-  return MARK.error + JSON.stringify([code, outcome, message]);
-}
-
-/** Decodes a result. Throws the `Refusal` or the `RaftError` that it stands for. @internal */
-export function resultFrom(line: string): unknown {
-  if (line.startsWith(MARK.refusal)) {
-    const { code, fields } = fromText(line.slice(1), true) as Refusal;
-    throw new Refusal(code, fields);
-  }
-  if (!line.startsWith(MARK.error)) return line === "" ? undefined : fromText(line, true);
-  const [code, outcome, message] = JSON.parse(line.slice(1)) as Parameters<typeof errorLine>;
-  throw new RaftError(code, message, { outcome });
-}
-
-/** Returns a short text for any value that a user's code has thrown. @internal */
-export function describeThrown(error: unknown): string {
-  const message = isObject(error) ? error["message"] : error;
-  return (typeof message === "string" ? message : format(error)).slice(0, 1000).toWellFormed();
 }

@@ -20,7 +20,7 @@ import { crc32 } from "node:zlib";
 import { sortedByKey } from "../codec/text.ts";
 import { RaftError, rejection } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import type { MachineHost } from "../interfaces/extension.ts";
+import { Unserializable, type MachineHost } from "../interfaces/extension.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { isObject, sizeOf } from "../util/check-options.ts";
 import {
@@ -29,19 +29,16 @@ import {
   fieldOf,
   isBytes,
   isCollection,
-  isSmall,
   keysOf,
   kindOf,
   leafToJson,
   MUTATORS,
   putField,
-  readOnly,
   revived,
-  SMALL_VALUES,
   stepOf,
 } from "./values.ts";
 
-const FORMAT = "state 2";
+const FORMAT = "state 3";
 
 /** Time in milliseconds after which the event loop gets a turn. */
 const SLICE_MS = 8;
@@ -55,6 +52,12 @@ const GRACE_MS = { perKey: 0.004, perObject: 0.0005, unit: 50, max: 10_000 };
 
 /** Minimum time in milliseconds between two looks at the heap. */
 const HEAP_INTERVAL_MS = 100;
+
+/** Maximum number of values in a small state. A string counts once more for each 64 characters. */
+const SMALL_VALUES = 5000;
+
+/** A small or unfit state is checked again after commands. The pause is `rest` times as long as the last walk, and at least `pauseMs`. */
+const RECHECK = { rest: 10, pauseMs: 500 };
 
 /** More records than this stay in the order of the state, because sorting them would block. */
 const MAX_SORTED = 30_000;
@@ -86,8 +89,8 @@ export class HeldState {
   unfit: string | undefined;
   /** The walks for which commands wait. */
   readonly #holds = new Set<Promise<void>>();
-  /** `undefined` if the state has to be measured again. */
-  #isSmall: boolean | undefined;
+  /** The number of values and of commands at the last walk, and the time from which the next one is cheap. */
+  #walked = { values: 0, applied: 0, restsUntil: 0 };
   #graceMs = 0;
   #applied = 0;
   #isChecking = false;
@@ -106,27 +109,31 @@ export class HeldState {
     return this.#holds.size === 0 ? undefined : this.#holds.values().next().value;
   }
 
-  /** The state for a read. Only a small one is guarded, because the guard makes a scan a hundred times slower. */
-  get view(): object {
-    this.#isSmall ??= isSmall(this.value);
-    return this.#isSmall ? readOnly(this.value) : this.value;
-  }
-
   /** Looks for unfit values long before the first snapshot, at growing intervals. Commands do not wait for that. */
   onApplied(commands: number): void {
-    if (this.#isSmall === true) this.#isSmall = undefined;
     this.#applied += commands;
     const heap = this.#watchHeap();
     const due = this.#checkAt;
     if (this.#isChecking || (this.#applied < due.applied && heap <= due.heap)) return;
     due.heap = Math.max(due.heap, 1.5 * heap);
+    this.#check();
+  }
+
+  /** Notices soon if a command has added an unfit value to a small state, or has removed one. */
+  onTurn(now: number): void {
+    const { values, applied, restsUntil } = this.#walked;
+    if (applied === this.#applied || now < restsUntil || this.#isChecking) return;
+    if (this.unfit !== undefined || values <= SMALL_VALUES) this.#check();
+  }
+
+  #check(): void {
     const done = this.#run(new Walk(this.value, { leaf() {}, open() {}, again() {}, close() {} }));
     this.#isChecking = done !== undefined;
     // It fails only if the node stops.
     void done?.catch(() => undefined).then(() => (this.#isChecking = false));
   }
 
-  /** Captures the state when the first chunk is requested. `header` is a JSON value. */
+  /** Captures the state when the first chunk is requested. `header` is a JSON value. Throws `Unserializable` instead of the last chunk if a value would change. */
   async *snapshot(header: unknown): AsyncGenerator<Uint8Array> {
     const writer = new Writer([FORMAT, header]);
     const walk = new Walk(this.value, writer);
@@ -134,9 +141,11 @@ export class HeldState {
     try {
       while (!walk.isOver || writer.lines.length > 0) {
         if (writer.lines.length === 0) await nextTurn(this.host?.clock);
+        if (walk.isOver && walk.unfit !== undefined) break;
         yield* writer.lines.splice(0);
       }
       await done;
+      if (walk.unfit !== undefined) throw new Unserializable(walk.unfit);
     } finally {
       walk.isOver = true;
     }
@@ -169,20 +178,17 @@ export class HeldState {
       throw new RaftError("RAFT_CORRUPT", "the snapshot ends too early");
     this.value = reader.root;
     this.unfit = undefined;
-    this.#isSmall = reader.widest > SMALL_VALUES ? false : undefined;
+    this.#walked = { values: reader.values, applied: this.#applied, restsUntil: 0 };
     this.#report(graceOf(reader));
     this.#checkAt.applied = this.#applied + reader.objects;
     this.#checkAt.heap = 1.5 * this.#watchHeap();
     return first[1] as Header;
   }
 
-  /** Yields `more`, and a hash for each row outside of the top-level fields `omit`. The first page comes when commands can go on. */
-  async *records(
-    omit: ReadonlySet<string>,
-    more: readonly StateRecord[],
-  ): AsyncGenerator<readonly StateRecord[]> {
+  /** Yields `more`, and a hash for each row. The first page comes when commands can go on. */
+  async *records(more: readonly StateRecord[]): AsyncGenerator<readonly StateRecord[]> {
     const hasher = new Hasher();
-    await this.#hold(new Walk(this.value, hasher, omit));
+    await this.#hold(new Walk(this.value, hasher, true));
     yield more;
     const { paths, hashes } = hasher;
     const size = paths.length > MAX_SORTED ? STEP : MAX_SORTED;
@@ -212,7 +218,7 @@ export class HeldState {
   }
 
   *#stepsOf(walk: Walk): Generator<void, undefined> {
-    const applied = this.#applied;
+    const [applied, startedAt] = [this.#applied, this.host?.clock.now() ?? 0];
     try {
       while (walk.step()) {
         this.#report(Math.max(this.#graceMs, graceOf(walk)));
@@ -226,11 +232,11 @@ export class HeldState {
     this.#report(graceOf(walk));
     if (this.host?.load !== undefined) this.host.load.values = walk.values;
     this.#checkAt.applied = 2 * this.#applied + (walk.values >> 5);
-    if (walk.values <= SMALL_VALUES) this.#isSmall = undefined;
-    if (walk.unfit !== undefined && walk.unfit !== this.unfit)
-      this.host?.logger.error(`${walk.unfit}. A restart can change this value, so correct apply`);
-    // A check may have missed what the commands did meanwhile.
-    if (walk.unfit !== undefined || applied === this.#applied) this.unfit = walk.unfit;
+    const now = this.host?.clock.now() ?? 0;
+    const restsUntil = now + Math.max(RECHECK.pauseMs, RECHECK.rest * (now - startedAt));
+    this.#walked = { values: walk.values, applied, restsUntil };
+    // A check can miss what commands do meanwhile, but a snapshot cannot.
+    this.unfit = walk.unfit;
   }
 
   #report(graceMs = this.#graceMs): void {
@@ -246,7 +252,7 @@ export class HeldState {
     const { host } = this;
     if (host === undefined || host.clock.now() < this.#heapSeenAt + HEAP_INTERVAL_MS) return 0;
     this.#heapSeenAt = host.clock.now();
-    if ((this.#isSmall ??= isSmall(this.value))) return 0;
+    if (this.#walked.values <= SMALL_VALUES) return 0;
     const { used_heap_size: used, heap_size_limit: total } = getHeapStatistics();
     // Only new objects can use this part of the limit.
     const young = (Number.parseInt(process.versions.node) > 22 ? 192 : 48) * 2 ** 20;
@@ -348,13 +354,11 @@ class Walk {
   /** The numbers of the objects, newest first. One `Map` holds at most 2^24 entries. */
   readonly #ids = [new Map<object, number>()];
 
-  constructor(root: object, visitor: Visitor, omit?: ReadonlySet<string>) {
+  constructor(root: object, visitor: Visitor, isSorted = false) {
     this.#visitor = visitor;
     const cursor = this.#open(root);
-    if (omit !== undefined && omit.size > 0)
-      cursor.keys = cursor.keys?.filter((key) => !omit.has(key));
     // The hashes in a cycle depend on where the walk enters it.
-    if (omit !== undefined && cursor.size <= STEP) cursor.keys?.sort();
+    if (isSorted && cursor.size <= STEP) cursor.keys?.sort();
     visitor.open(cursor, undefined);
   }
 
@@ -470,6 +474,7 @@ class Reader {
   /** Set when the state is complete. */
   root: object | undefined;
   widest = 0;
+  values = 0;
   readonly #objects: object[] = [];
   readonly #stack: { item: object; kind: string; at: number; key: unknown }[] = [];
 
@@ -503,6 +508,7 @@ class Reader {
     if (top === undefined) return;
     const { item, kind } = top;
     const at = top.at++;
+    this.values += typeof value === "string" ? 1 + (value.length >> 6) : 1;
     if (kind === "Array") (item as unknown[]).push(value);
     else if (kind === "Set") (item as Set<unknown>).add(value);
     else if (isBytes(kind))
@@ -584,7 +590,7 @@ function hashOf(text: string): number {
   return hash;
 }
 
-function mix(hash: number, value: number): number {
+export function mix(hash: number, value: number): number {
   const product = Math.imul(Math.imul(hash + 1, 0x9e3779b1) ^ value, 0x85ebca6b);
   return product ^ (product >>> 15);
 }

@@ -3,14 +3,42 @@
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Wait } from "../interfaces/waiting.ts";
 import { checkOptions } from "../util/check-options.ts";
+import { MARK, type JsonCommand } from "./commands.ts";
 import { Coordinator } from "./coordinator.ts";
-import { definitionRules, MARK, REQUIRED } from "./definition.ts";
-import type { AnyDefinition, Definition, JsonCommand, TypesOf } from "./definition.ts";
-import { Machine } from "./machine.ts";
+import { definitionRules, REQUIRED } from "./definition.ts";
+import type {
+  AllCommands,
+  AnyDefinition,
+  Call,
+  CheckedDefinition,
+  CommandResult,
+  CommandsOf,
+  StatesOf,
+} from "./definition.ts";
+import { isParsed, Machine } from "./machine.ts";
 import type { DeepReadonly } from "./values.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 
-const NEWLINE = 0x0a;
+/** The state machine of a definition. It accepts the bytes of `jsonCommand` for its own commands, each with its own result. */
+type JsonState<Commands, Query, Answer> = {
+  /** Returns the version in force, as far as this member has applied the log. */
+  version(): number;
+  query(query: Query): Answer;
+} & StateMachine<
+  CommandResult<Commands[keyof Commands]>,
+  Query,
+  Exclude<Answer, Wait>,
+  {
+    [Name in keyof Commands]: JsonCommand<Call<Pick<Commands, Name>>> & {
+      readonly "~result"?: [CommandResult<Commands[Name]>];
+    };
+  }[keyof Commands]
+>;
+
+/** The type of a state machine, or that of the state machine of a definition. */
+export type MachineOf<Given> = Given extends StateMachine
+  ? Given
+  : JsonState<CommandsOf<Given>, void, StatesOf<Given>>;
 
 /**
  * Returns the state machine of a definition, for one `RaftNode`. It behaves as in `replicate`, which is the easier way, and logs through the
@@ -20,36 +48,27 @@ const NEWLINE = 0x0a;
  * const stateMachine = jsonState({
  *   name: "counter",
  *   initial: { total: 0 },
- *   apply: (state, { add }: { add: number }) => (state.total += add),
+ *   commands: { add: (state, amount: number) => (state.total += amount) },
  * });
  * const node = await RaftNode.start({ id, members, stateMachine, storage, transport });
- * await node.propose(jsonCommand({ add: 5 }));
+ * await node.propose(jsonCommand("add", 5));
  * ```
  *
- * `propose` accepts only commands of the type that `apply` takes. The same is true for a `RaftClient` from `connect<typeof stateMachine>`.
+ * `propose` accepts only these commands with their inputs. The same is true for a `RaftClient` from `connect<typeof stateMachine>`.
  */
 export function jsonState<
   State extends object,
-  Command,
-  Result,
+  Commands,
+  Schemas,
   Query = void,
   Answer = State,
   Previous = never,
 >(
-  definition: Definition<State, Command, Result, Previous> & {
+  definition: CheckedDefinition<State, Commands, Previous, Schemas> & {
     /** Answers a `read`, or returns a `Wait`. The caller gets a copy of the answer, which is the whole state by default. */
     readonly query?: ((state: DeepReadonly<NoInfer<State>>, query: Query) => Answer) | undefined;
   },
-): {
-  query(query: Query): Answer;
-  /** Returns the version in force, as far as this member has applied the log. Pass it to `jsonCommand`. */
-  version(): number;
-} & StateMachine<
-  Result | TypesOf<Previous>["result"],
-  Query,
-  Exclude<Answer, Wait>,
-  JsonCommand<Command | TypesOf<Previous>["command"]>
-> {
+): JsonState<AllCommands<Commands, Previous>, Query, Answer> {
   checkOptions(definition, definitionRules, REQUIRED);
   return stateMachineOf(definition as object as AnyDefinition) as never;
 }
@@ -59,14 +78,19 @@ export function stateMachineOf(
   definition: AnyDefinition,
 ): ExtendedMachine<string> & { readonly machine: Machine; version(): number } {
   const machine = new Machine(definition);
-  const coordinator = new Coordinator(machine, definition.maxVersion);
+  const coordinator = new Coordinator(machine, definition);
   return {
     machine,
     name: definition.name,
     formatVersion: coordinator.wanted,
-    extension: { supervised: coordinator, announcer: coordinator, writesIn },
+    extension: {
+      supervised: coordinator,
+      announcer: coordinator,
+      prepareCommand: (payload) => machine.prepare(payload),
+      isPrepared: isParsed,
+      writesIn,
+    },
     version: () => machine.version,
-    checkCommand: (payload) => machine.checkCommand(payload),
     apply: (entries) => machine.apply(entries),
     query: (asked) => machine.query(asked),
     records: () => machine.records(),
@@ -78,6 +102,6 @@ export function stateMachineOf(
 function writesIn(payload: Uint8Array): number {
   if (payload[0] !== MARK.batch.charCodeAt(0)) return 1;
   let count = 0;
-  for (let at = 0; (at = payload.indexOf(NEWLINE, at + 1)) > 0;) count += 1;
+  for (let at = 0; (at = payload.indexOf(MARK.parsed.charCodeAt(0), at + 1)) > 0;) count += 1;
   return count || 1;
 }

@@ -1,100 +1,122 @@
 /**
  * Applies the log to the state of a definition. Besides commands, the log has the decisions of `coordinator.ts`.
  *
- * **The log has `initial`.** A member that replays its log would otherwise begin with the `initial` in its code, so an edit would change the
- * past. A field that is added later is *provisional* until a leader logs it: this member uses it, but does not compare it.
+ * **The log has `initial` and the names of the commands.** A member that replays its log would otherwise take them from its code, so an
+ * edit would change the past.
  *
- * **The log confirms exceptions.** To stop at an exception would let one odd command stop the cluster. To go on is wrong if another member has
- * not thrown. So the machine goes on, but is *in doubt*: its node hides the state until an entry confirms the same exceptions.
+ * **The log confirms exceptions.** To stop at an exception would let one odd command stop the cluster. To go on is wrong if a caller may have
+ * heard that the command succeeded. So the machine goes on, but is *in doubt*: its node hides the state until an entry confirms the same
+ * exceptions.
  */
 
 import { isPromise } from "node:util/types";
-import type { LogIndex } from "../core/types.ts";
-import { isError, messageOf, RaftError, rejection } from "../errors.ts";
+import type { LogIndex, NodeId, Term } from "../core/types.ts";
+import { isError, isRaftError, RaftError, rejection } from "../errors.ts";
+import { Unserializable, type MachineHost } from "../interfaces/extension.ts";
 import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Notifier, Wait } from "../interfaces/waiting.ts";
-import { isObject } from "../util/check-options.ts";
-import {
-  assertAccepted,
-  commandFrom,
-  describeThrown,
-  errorLine,
-  isRefusal,
-  MARK,
-  resultLine,
-  versionsOf,
-} from "./definition.ts";
-import type { AnyDefinition, CommandInfo } from "./definition.ts";
-import { HeldState, inSlices } from "./held-state.ts";
-import { copyOf, fromText, kindOf, toText } from "./values.ts";
+import { isObject, sizeOf } from "../util/check-options.ts";
+import { isRefusal } from "../util/refusal.ts";
+import { commandFrom, describeThrown, errorLine, lineOf, MARK, resultLine } from "./commands.ts";
+import { versionsOf, type AnyDefinition, type CommandInfo } from "./definition.ts";
+import { HeldState, inSlices, mix } from "./held-state.ts";
+import { copyOf, fromText, kindOf, putField } from "./values.ts";
+import { assertFits, fieldsOf, upgraded, versionOf } from "./version.ts";
+import type { Outline, Version } from "./version.ts";
+import { Watermark } from "./watermark.ts";
 
-/** Sums up the commands that have thrown since the last confirmation. It leaves out their messages, which differ between runtimes. */
-export type Exceptions = readonly [count: number, firstIndex: number, hashOfIndexes: number];
+/**
+ * Sums up the commands that have thrown since the last confirmation. `first` is 0 if there are none. It leaves out their messages, which
+ * differ between runtimes.
+ */
+export type Exceptions = readonly [first: number, count: number, hash: number];
 
-/** An entry that the leader writes by itself. One with `after` has no effect unless that is the index of the last change. */
+/** An entry that the leader writes by itself. */
 export type Decision =
-  | { type: "begin"; version: number; initial: object; hasPeers: boolean }
-  | { type: "upgrade"; version: number; initial: object }
-  | { type: "fields"; after: LogIndex; names: string[]; values: [string, unknown][] }
-  | { type: "exceptions"; after: LogIndex; exceptions: Exceptions };
+  | { type: "begin"; version: number; initial: object; names: string[]; hasPeers: boolean }
+  | { type: "upgrade"; version: number; initial: object; names: string[] }
+  /** This leader has no doubt, and begins to take commands. */
+  | { type: "lead"; id: NodeId }
+  /** It has no effect unless `after` is the index of the last change. */
+  | { type: "exceptions"; after: LogIndex; exceptions: Exceptions; isAccepted: boolean };
 
 /** All that a snapshot has besides the state. */
-interface Header {
-  /** The version in force, or 0 before the first decision. */
-  version: number;
+interface Header extends Outline {
   changedAt: LogIndex;
   /** The difference between the number of a command and its log index. */
   indexOffset: number;
-  /** The fields of `initial` that are in the log. */
-  logged: string[];
-  provisional: string[];
+  /** The last leader that has taken commands. Only a leader answers the caller of a command. */
+  leader: { readonly id: NodeId; readonly term: Term };
   exceptions: Exceptions;
 }
 
-const NO_EXCEPTIONS: Exceptions = [0, 0, 0];
-const NOT_JSON = "the command is not JSON: use jsonCommand";
+/** The facts about a doubt that only this member knows. */
+interface Cause {
+  /** Says what is wrong. It does not change while further commands throw. */
+  problem: string;
+  /** Whether an earlier process has shown the effect of one of the commands. */
+  wasShown?: boolean;
+  /** The term in which this member took the first of the commands as the leader, if it has certainly never answered for that command. */
+  tookIn?: Term | undefined;
+  /** Whether the log has confirmed other exceptions. */
+  isOverruled?: boolean;
+  /** Whether a failed `upgrade` could not be undone. */
+  isLost?: boolean;
+}
 
-/** Maximum size in bytes of the values in a decision. It must fit into one log entry. */
-export const MAX_VALUE_BYTES = 8_000_000;
+const NO_EXCEPTIONS: Exceptions = [0, 0, 0];
+const NOT_JSON = "the command is not a name with JSON: use jsonCommand";
+const RECEIVED: Cause = { problem: "it has received a state in which commands have thrown" };
 
 /** Maximum number of characters of the results in a batch. As UTF-8, they fit into a response. */
 const MAX_BATCH_RESULTS = 2 ** 20;
 
+/** Number of characters from which a result causes a warning. */
+const LARGE_RESULT = 100_000;
+
 export class Machine {
   readonly state: HeldState;
-  readonly versions: ReadonlyMap<number, AnyDefinition>;
+  readonly versions: ReadonlyMap<number, Version>;
   readonly newest: number;
   header: Header = {
     version: 0,
+    fields: [],
+    names: [],
     changedAt: 0,
     indexOffset: 0,
-    logged: [],
-    provisional: [],
+    leader: { id: "", term: 0 },
     exceptions: NO_EXCEPTIONS,
   };
   /** Counts the times that the state may have changed. */
   revision = 0;
   /** See `Supervised.snapshotThrough`. */
   snapshotThrough: LogIndex = 0;
-  /** Says why the state is wrong, if the log has confirmed other exceptions than those of this member. */
-  mismatch: string | undefined;
   /** The message of the exception of `upgrade`, if it has thrown in this process. */
   failedUpgrade: string | undefined;
   /** Gets the results for which their batch has no room. */
   keep: ((sender: string, index: number, result: string) => void) | undefined;
+  /** Gets each version that comes into force, or arrives in a snapshot. */
+  onVersion: ((outline: Outline) => void) | undefined;
+  watermark: Watermark | undefined;
   readonly #changes = new Notifier();
   /** The exceptions so far. The header gets them at the end of an entry. */
   #exceptions = NO_EXCEPTIONS;
-  #firstMessage = "on the member that has sent the state";
+  #cause: Cause | undefined;
+  /** The state for reads. Selectors remember their result by the root, so each change drops it. */
+  #view: object | undefined;
+  #hasWarned = false;
 
   /** Takes a definition that satisfies `definitionRules`. Throws `RAFT_INVALID_OPTION`. */
   constructor(definition: AnyDefinition) {
-    this.versions = new Map(
-      [...versionsOf(definition)].map(([at, each]) => [at, { ...each, initial: initialOf(each) }]),
-    );
+    this.versions = new Map([...versionsOf(definition)].map(([at, each]) => [at, versionOf(each)]));
     this.newest = definition.version ?? 1;
     this.state = new HeldState(copyOf("initial", definition.initial));
+  }
+
+  start(host: MachineHost): void {
+    this.state.host = host;
+    this.watermark = new Watermark(host);
   }
 
   get version(): number {
@@ -102,38 +124,48 @@ export class Machine {
   }
 
   /** The definition in force. */
-  get definition(): AnyDefinition {
-    return this.versions.get(this.version) as AnyDefinition;
+  get definition(): Version {
+    return this.versions.get(this.version) as Version;
   }
 
-  /** See `Supervised.doubt`. */
-  get doubt(): string | undefined {
-    const [count, first] = this.header.exceptions;
-    if (this.mismatch !== undefined || count === 0) return this.mismatch;
-    return `its code has thrown at command ${first} (${this.#firstMessage}), and the other members have not confirmed that. If one of them could apply the command, restart this member with the same code`;
+  /** Set while the machine is in doubt. */
+  get cause(): Readonly<Cause> | undefined {
+    return this.header.exceptions[0] === 0 ? undefined : this.#cause;
   }
 
-  /** The fields of `initial` that the log lacks. */
-  unlogged: readonly string[] = [];
+  /** The state for a read. A root without fields holds the rows themselves, so a copy would be slow. */
+  get view(): object {
+    const { value } = this.state;
+    return (this.#view ??= this.header.fields.length > 0 ? { ...value } : value);
+  }
 
-  /** Throws unless `payload` has only commands that their version accepts. */
-  checkCommand(payload: Uint8Array): void {
-    const text = textOf(payload);
-    const isBatch = text.startsWith(MARK.batch);
-    // The sender has checked a batch, and `apply` survives invalid lines.
-    if (isBatch && this.versions.size === 1 && this.definition.check === undefined) return;
-    for (const line of isBatch ? text.split("\n").slice(1).filter(Boolean) : [text]) {
-      const command = commandFrom(line);
-      if (command === undefined) throw new TypeError(NOT_JSON);
-      this.check(command.value, command.version);
+  /**
+   * Returns the payload of a call, with the output of its schema. Throws `RAFT_INVALID_COMMAND`, or `RAFT_OTHER_RELEASE` if no version from
+   * the present one on has this name. Only the log can tell whether a later version is in force.
+   */
+  parse(name: string, input: unknown): Buffer {
+    let command = this.definition.commands.get(name);
+    for (let at = this.version + 1; command === undefined && at <= this.newest; at += 1)
+      command = this.versions.get(at)?.commands.get(name);
+    let output = input;
+    try {
+      if (command?.parse !== undefined) output = command.parse(`the input of ${name}`, input);
+    } catch (cause) {
+      if (isRaftError(cause, "RAFT_INVALID_COMMAND")) throw cause;
+      throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
     }
+    const line = lineOf(name, command && output);
+    if (command === undefined) throw rejection("RAFT_OTHER_RELEASE", this.#lacks(name));
+    return Buffer.from(MARK.parsed + line);
   }
 
-  /** Throws `RAFT_INVALID_COMMAND` unless `version` accepts the command, or `RAFT_OTHER_RELEASE` if this code lacks that version. */
-  check(command: unknown, version: number): void {
-    const definition = this.versions.get(version);
-    if (definition === undefined) throw rejection("RAFT_OTHER_RELEASE", this.#notInForce(version));
-    assertAccepted(definition, command);
+  /** Implements `Extension.prepareCommand`. Throws like `parse`. */
+  prepare(payload: Uint8Array): Uint8Array {
+    if (isParsed(payload)) return payload;
+    const text = textOf(payload);
+    const command = text.startsWith(MARK.raw) ? commandFrom(text.slice(1)) : undefined;
+    if (command === undefined) throw rejection("RAFT_INVALID_COMMAND", NOT_JSON);
+    return this.parse(command.name, command.input);
   }
 
   /** Appends one encoded result for each entry to `results`, and returns them. */
@@ -146,7 +178,9 @@ export class Machine {
         return result.then((late) => (results.push(late), this.apply(entries, results)));
       results.push(result);
     }
-    this.revision += 1;
+    const last = entries.at(-1);
+    if (last !== undefined && this.cause === undefined) this.watermark?.raise(last);
+    this.#onChanged();
     this.#changes.notify("");
     state.onApplied(entries.length);
     return results;
@@ -156,8 +190,8 @@ export class Machine {
   query(asked: unknown): unknown {
     const { state, version, definition } = this;
     let answer: unknown = state.value;
-    if (typeof asked === "function") answer = asked(state.view, { version });
-    else if (definition.query !== undefined) answer = definition.query(state.view, asked);
+    if (typeof asked === "function") answer = asked(this.view, { version });
+    else if (definition.query !== undefined) answer = definition.query(this.view, asked);
     return answer instanceof Wait ? answer : copyOf("answer", observed(answer));
   }
 
@@ -167,8 +201,7 @@ export class Machine {
   }
 
   records(): AsyncIterable<readonly StateRecord[]> {
-    const own: StateRecord = ["machine/version", `${this.version}`];
-    return this.state.records(new Set(this.header.provisional), [own]);
+    return this.state.records([["machine/version", `${this.version}`]]);
   }
 
   snapshot(): AsyncIterable<Uint8Array> {
@@ -176,13 +209,22 @@ export class Machine {
   }
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    this.header = await this.state.restore(chunks, ({ version }: Header) => {
-      if (version > 0) this.#known(version);
-    });
+    this.header = await this.state.restore(chunks, (header: Header) => this.assertFits(header));
     this.#exceptions = this.header.exceptions;
-    this.mismatch = this.failedUpgrade = undefined;
+    this.#cause = this.#exceptions[0] === 0 ? undefined : { ...RECEIVED };
+    this.failedUpgrade = undefined;
+    this.#onChanged();
+    this.onVersion?.(this.header);
+  }
+
+  /** Throws `RAFT_FORMAT_VERSION` unless this code can run a version of the log. */
+  assertFits(outline: Outline): void {
+    if (outline.version > 0) assertFits(this.#known(outline.version), outline);
+  }
+
+  #onChanged(): void {
     this.revision += 1;
-    this.#fitFields(this.definition.initial);
+    this.#view = undefined;
   }
 
   #applyEntry(entry: AppliedCommand): string | Promise<string> {
@@ -191,13 +233,13 @@ export class Machine {
       return this.#decide(fromText(text.slice(1), true) as Decision, entry)?.then(() => "") ?? "";
     if (text.startsWith(MARK.batch))
       return inSlices(this.#applyBatch(text.slice(1), entry), this.state.host?.clock);
-    const result = this.#applyCommand(text, entry);
+    const result = this.#applyCommand(text.slice(1), entry);
     this.#endEntry(entry);
     return result;
   }
 
   *#applyBatch(text: string, entry: AppliedCommand): Generator<void, string> {
-    const [sender = "", ...lines] = text.split("\n");
+    const [sender = "", ...lines] = text.split(MARK.parsed);
     const results: string[] = [];
     let room = MAX_BATCH_RESULTS;
     for (const line of lines) {
@@ -219,18 +261,32 @@ export class Machine {
   #applyCommand(line: string, entry: AppliedCommand): string {
     const command = commandFrom(line);
     if (command === undefined) return errorLine("RAFT_INVALID_COMMAND", "rejected", NOT_JSON);
-    if (command.version !== this.version)
-      return errorLine("RAFT_OTHER_RELEASE", "rejected", this.#notInForce(command.version));
+    const { name, input } = command;
+    // `assertFits` has made sure that the code has the names in the log.
+    const run = this.definition.commands.get(name)?.run;
+    if (run === undefined) return errorLine("RAFT_OTHER_RELEASE", "rejected", this.#lacks(name));
+    const info = this.#infoOf(entry);
+    const { index } = info;
+    let result: string;
     try {
-      const result = this.definition.apply(this.state.value, command.value, this.#infoOf(entry));
-      return resultLine(observed(result));
+      result = resultLine(observed(run(this.state.value, input, info)));
     } catch (thrown) {
       const error = readable(thrown);
-      if (isRefusal(error)) return resultLine(error);
-      return errorLine("RAFT_APPLY_FAILED", "unknown", this.#onException("apply", error, entry));
+      if (!isRefusal(error))
+        return errorLine("RAFT_APPLY_FAILED", "unknown", this.#onException(name, error, entry));
+      result = resultLine(error);
     } finally {
       this.#thaw();
     }
+    if (result.startsWith(MARK.refusal) && this.watermark?.admitsRefusal(entry, index) === false)
+      this.#countFailure(`its code refuses command ${index} (${name}), which has succeeded`, entry);
+    if (result.length > LARGE_RESULT && !this.#hasWarned) {
+      this.#hasWarned = true;
+      this.state.host?.logger.warn(
+        `the command ${name} has returned ${sizeOf(result.length)}, which every member must encode. If no caller needs that, return nothing, as in (state, row) => void state.rows.set(row.id, row)`,
+      );
+    }
+    return result;
   }
 
   #infoOf({ index, term, time }: AppliedCommand): CommandInfo {
@@ -242,21 +298,34 @@ export class Machine {
     this.header.exceptions = this.#exceptions;
   }
 
-  /** Counts and logs an exception, and returns its message. */
-  #onException(source: "apply" | "upgrade", error: unknown, entry: AppliedCommand): string {
-    const [count, first, hash] = this.#exceptions;
-    const { index } = this.#infoOf(entry);
+  /** Counts and logs an exception of a command, or else of `upgrade`. Returns its message. */
+  #onException(name: string | undefined, error: unknown, entry: AppliedCommand): string {
     const message = describeThrown(error);
-    this.#exceptions = [count + 1, first || index, Math.imul(hash ^ index, 0x9e3779b1) >>> 0];
-    if (count > 0) return message;
-    this.#firstMessage = message;
+    const isFirst = this.#cause === undefined;
+    const place = `command ${this.#infoOf(entry).index} (${name ?? "upgrade"}: ${message})`;
+    this.#countFailure(`its code throws at ${place}`, entry);
+    if (!isFirst) return message;
     const remedy = Object.isExtensible(this.state.value)
       ? "To refuse a command, throw a Refusal"
-      : "It has frozen the state: give a reducer a copy, as in reducer({ ...state }, command)";
-    const advice = source === "apply" ? `. ${remedy}` : "";
+      : "It has frozen the state: give a reducer a copy, as in reducer({ ...state }, action)";
+    const bug =
+      name === undefined ? "upgrade has a bug" : `the command ${name} has a bug. ${remedy}`;
     const trace = describeThrown((isError(error) && error.stack) || error);
-    this.state.host?.logger.error(`${source} has a bug${advice}. It has thrown ${trace}`);
+    this.state.host?.logger.error(`${bug}. It has thrown ${trace}`);
     return message;
+  }
+
+  #countFailure(problem: string, entry: AppliedCommand): Cause {
+    const [first, count, hash] = this.#exceptions;
+    const { index } = this.#infoOf(entry);
+    // With the time, another cluster has another hash.
+    this.#exceptions = [first || index, count + 1, mix(mix(hash, index), entry.time) >>> 0];
+    const wasShown = this.watermark?.wasShown(entry);
+    const { id, term } = this.header.leader;
+    const isOwn = wasShown === false && id === this.state.host?.id;
+    this.#cause ??= { problem, tookIn: isOwn ? term : undefined };
+    this.#cause.wasShown ||= wasShown === true;
+    return this.#cause;
   }
 
   /** Libraries such as immer freeze the state that they get. No later command could change it. */
@@ -269,29 +338,37 @@ export class Machine {
 
   #decide(decision: Decision, entry: AppliedCommand): Promise<void> | undefined {
     const { header } = this;
-    if ("after" in decision && decision.after !== header.changedAt) return undefined;
     if (decision.type === "upgrade") return this.#upgrade(decision, entry);
-    if (decision.type === "exceptions") {
-      this.mismatch ??= mismatchOf(header.exceptions, decision.exceptions);
-      this.#exceptions = NO_EXCEPTIONS;
-      // It counts as a change. A leader that stays in doubt would otherwise confirm the same reports again, and make all members wrong.
-      this.#endEntry(entry);
-      // A replay would fail after the bug is fixed.
-      this.snapshotThrough = entry.index;
-    } else if (decision.type === "fields") {
-      const logged = new Set(header.logged);
-      for (const [name, value] of decision.values)
-        if (!logged.has(name)) setField(this.state.value, name, value);
-      header.logged = [...new Set([...logged, ...decision.names])];
-      header.provisional = header.provisional.filter((name) => !decision.names.includes(name));
+    if (decision.type === "lead") header.leader = { id: decision.id, term: entry.term };
+    else if (decision.type === "exceptions") {
+      if (decision.after === header.changedAt) this.#confirm(decision, entry);
     } else if (header.version === 0) {
-      this.#known(decision.version);
+      if (!Array.isArray(decision.names))
+        throw new RaftError("RAFT_FORMAT_VERSION", "the log is from an older build of quorate");
       this.#enter(decision, decision.initial);
       // Later members then get the present state, and never replay the past with their newer code.
       if (decision.hasPeers) this.snapshotThrough = entry.index;
     }
-    this.#fitFields(this.definition.initial);
     return undefined;
+  }
+
+  #confirm(
+    { exceptions, isAccepted }: Decision & { type: "exceptions" },
+    entry: AppliedCommand,
+  ): void {
+    const [[first, count, hash], cause] = [this.#exceptions, this.#cause];
+    if (this.#exceptions.join() === exceptions.join() && cause?.isLost !== true)
+      [this.#exceptions, this.#cause] = [NO_EXCEPTIONS, undefined];
+    else {
+      const problem = `command ${exceptions[0]} has failed in the cluster, but this code has applied it. Such a fix needs a new version`;
+      const wasShown = cause?.wasShown === true && !isAccepted;
+      this.#cause = { problem, ...cause, wasShown, tookIn: undefined, isOverruled: true };
+      this.#exceptions = [first || exceptions[0], count, mix(hash, exceptions[2]) >>> 0];
+    }
+    // It counts as a change. A leader that stays in doubt would otherwise confirm the same reports again, and make all members wrong.
+    this.#endEntry(entry);
+    // A replay would fail after the bug is fixed.
+    this.snapshotThrough = entry.index;
   }
 
   async #upgrade(decision: Decision & { type: "upgrade" }, entry: AppliedCommand): Promise<void> {
@@ -299,50 +376,53 @@ export class Machine {
     if (version !== this.version + 1) return this.#endEntry(entry);
     const { upgrade } = this.#known(version);
     const { state } = this;
-    this.#fitFields({});
-    const before: Uint8Array[] = [];
-    if (upgrade !== undefined) for await (const chunk of state.snapshot({})) before.push(chunk);
+    const before = upgrade === undefined ? [] : await this.#copy();
+    let next: object | undefined;
     try {
       const returned = upgrade?.(state.value as never, { ...this.#infoOf(entry), version });
-      this.#enter(decision, upgraded(state.value, observed(returned), initial));
+      next = upgraded(state.value, observed(returned), initial);
+    } catch (error) {
+      const message = (this.failedUpgrade = this.#onException(undefined, readable(error), entry));
+      if (before === undefined) {
+        const problem = `upgrade has thrown (${message}), and its changes cannot be undone, because ${state.unfit}. Correct upgrade, change nothing else, and restart this member`;
+        this.#cause = { problem, isLost: true };
+      } else if (upgrade !== undefined) await state.restore(streamOf(before), () => undefined);
+    }
+    if (next !== undefined) {
+      this.#enter(decision, next);
       this.snapshotThrough = entry.index;
       state.host?.logger.info(`version ${version} is in force`);
-    } catch (error) {
-      this.failedUpgrade = this.#onException("upgrade", readable(error), entry);
-      if (upgrade !== undefined) await state.restore(streamOf(before), () => undefined);
     }
-    this.#fitFields(this.definition.initial);
     this.#endEntry(entry);
   }
 
-  #enter({ version, initial }: { version: number; initial: object }, state: object): void {
+  /** Returns a snapshot, or `undefined` if that would change a value. */
+  async #copy(): Promise<Uint8Array[] | undefined> {
+    const chunks: Uint8Array[] = [];
+    try {
+      for await (const chunk of this.state.snapshot({})) chunks.push(chunk);
+      return chunks;
+    } catch (error) {
+      if (error instanceof Unserializable) return undefined;
+      throw error;
+    }
+  }
+
+  #enter({ version, initial, names }: Extract<Decision, { version: number }>, state: object): void {
+    const outline = { version, fields: fieldsOf(initial), names };
+    this.assertFits(outline);
     this.state.value = state;
     this.#thaw();
-    Object.assign(this.header, { version, logged: fieldsOf(initial), provisional: [] });
-    this.#addMissing(initial, this.header.logged);
-  }
-
-  /** Makes the provisional fields those of `initial`. So a rollback drops a field that was never logged. */
-  #fitFields(initial: object): void {
-    const { header } = this;
-    if (header.version === 0 || kindOf(this.state.value) !== "Object") return;
-    const logged = new Set(header.logged);
-    this.unlogged = fieldsOf(initial).filter((name) => !logged.has(name));
-    for (const name of header.provisional)
-      if (!Object.hasOwn(initial, name)) Reflect.deleteProperty(this.state.value, name);
-    const kept = header.provisional.filter((name) => Object.hasOwn(initial, name));
-    header.provisional = [...new Set([...kept, ...this.#addMissing(initial, this.unlogged)])];
-  }
-
-  #addMissing(initial: object, names: readonly string[]): string[] {
     const { value } = this.state;
-    const missing = names.filter((name) => !Object.hasOwn(value, name));
-    for (const name of missing) setField(value, name, copyOf(name, Reflect.get(initial, name)));
-    return missing;
+    for (const name of outline.fields)
+      if (!Object.hasOwn(value, name))
+        putField(value, name, copyOf(name, Reflect.get(initial, name)));
+    Object.assign(this.header, outline);
+    this.onVersion?.(outline);
   }
 
   /** Returns the definition of a version. Throws `RAFT_FORMAT_VERSION`, which stops the node. */
-  #known(version: number): AnyDefinition {
+  #known(version: number): Version {
     const definition = this.versions.get(version);
     if (definition !== undefined) return definition;
     const advice =
@@ -354,52 +434,14 @@ export class Machine {
     throw new RaftError("RAFT_FORMAT_VERSION", text);
   }
 
-  #notInForce(version: number): string {
-    return `the command is for version ${version}, but version ${this.version} is in force`;
+  #lacks(name: string): string {
+    return `version ${this.version} is in force, and has no command ${JSON.stringify(name.slice(0, 128))}`;
   }
 }
 
-function initialOf({ initial }: AnyDefinition): object {
-  try {
-    const text = toText("initial", initial);
-    if (Buffer.byteLength(text) <= MAX_VALUE_BYTES) return fromText(text, true) as object;
-    throw new RangeError(`initial must have at most ${MAX_VALUE_BYTES} bytes as JSON`);
-  } catch (cause) {
-    throw rejection("RAFT_INVALID_OPTION", messageOf(cause), { cause });
-  }
-}
-
-/** Returns the state after `upgrade`. Throws for a value that was returned by mistake, as by `(state) => (state.tags = {})`. */
-export function upgraded(old: object, returned: unknown, initial: object): object {
-  const state = returned === undefined ? old : returned;
-  const rule = "upgrade must return the whole new state";
-  if (!isObject(state) || kindOf(state) !== kindOf(initial))
-    throw new TypeError(`${rule}, of the same type as initial`);
-  const missing = fieldsOf(initial).find((name) => !Object.hasOwn(state, name));
-  if (state === old || missing === undefined) return state;
-  throw new TypeError(`${rule}, but the field ${missing} is missing`);
-}
-
-function mismatchOf(own: Exceptions, confirmed: Exceptions): string | undefined {
-  if (own.join() === confirmed.join()) return undefined;
-  const first = Math.min(own[1] || Infinity, confirmed[1]);
-  const problem =
-    own[1] === first
-      ? `its code throws at other commands than the cluster has confirmed, from command ${first} on`
-      : `command ${first} has failed in the cluster, but this code has applied it. Such a fix needs a new version`;
-  return `${problem}. Restart this member with the code that ran then, alone or as previous of a new version. If another member answers clients, "quorate repair" also works`;
-}
-
-/** A state such as an array or a `Map` has no fields. */
-function fieldsOf(state: object): string[] {
-  return kindOf(state) === "Object" ? Object.keys(state) : [];
-}
-
-/** Sets a field, also one that is named `__proto__`. It becomes the last one, so that all members get the same order. */
-function setField(state: object, name: string, value: unknown): void {
-  Reflect.deleteProperty(state, name);
-  const own = { value, writable: true, enumerable: true, configurable: true };
-  Object.defineProperty(state, name, own);
+/** Whether a payload has commands that a member has parsed. */
+export function isParsed([first]: Uint8Array): boolean {
+  return first === MARK.parsed.charCodeAt(0) || first === MARK.batch.charCodeAt(0);
 }
 
 /** Returns a value of a user's function. A promise is refused later, but its rejection would end the process, also after a restart. */

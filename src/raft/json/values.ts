@@ -34,7 +34,7 @@ export const MUTATORS: readonly string[] = [
 ];
 
 /**
- * Returns one line of JSON. Throws a `TypeError` with the path of a part that would come back changed, beginning with `name`. A `"command"`
+ * Returns one line of JSON. Throws a `TypeError` with the path of a part that would come back changed, beginning with `name`. An `"input"`
  * must have no holes. A `"result"` or an `"answer"` never enters the state, so its getters run, and its hidden fields are left out.
  */
 export function toText(name: string, value: unknown): string {
@@ -224,7 +224,7 @@ class Converter {
     const isStrict = this.#name !== "result" && this.#name !== "answer";
     const keys = keysOf(item, kind, this.#refuse, isStrict);
     if (keys === undefined) return this.#items(item, kind);
-    if (kind === "Array" && this.#name === "command") this.#refuse("has holes or named fields");
+    if (kind === "Array" && this.#name === "input") this.#refuse("has holes or named fields");
     const fields = this.#isCopy ? emptyOf(kind) : {};
     for (const key of keys) {
       this.#path.push(key);
@@ -300,87 +300,3 @@ export type DeepReadonly<T> = T extends string | number | bigint | boolean | Dat
         : T;
 
 type ReadonlyFields<T> = { readonly [Key in keyof T]: DeepReadonly<T[Key]> };
-
-type Method = (...values: unknown[]) => unknown;
-
-/** Maximum number of values in a small state, and in one of its objects. A string counts once more for each 1024 characters. */
-export const SMALL_VALUES = 5000;
-const SMALL_ROWS = 1500;
-
-/** Returns whether a state is small enough to be guarded. It stops counting at the limits. */
-export function isSmall(state: object): boolean {
-  const pending = [state];
-  let values = 0;
-  try {
-    for (const item of pending) {
-      const kind = kindOf(item);
-      if (isBytes(kind)) values += (item as Uint8Array).length >> 10;
-      else {
-        const hasItems = kind === "Array" || isCollection(kind);
-        const parts = hasItems ? (item as Set<unknown> | unknown[]) : Object.values(item);
-        const size = Array.isArray(parts) ? parts.length : parts.size;
-        if (size > SMALL_ROWS) return false;
-        values += size;
-        for (const part of parts.values())
-          if (isObject(part)) pending.push(part);
-          else if (typeof part === "string") values += part.length >> 10;
-      }
-      if (values > SMALL_VALUES) return false;
-    }
-  } catch {
-    // A getter has thrown, for example. `HeldState` names such a value.
-    return false;
-  }
-  return true;
-}
-
-/** Returns a view that refuses changes. A read runs on one member, so a change would make the members differ. A copy would be slow. */
-export function readOnly<State>(state: State): State {
-  const [views, originals] = [new Map<unknown, unknown>(), new Map<unknown, unknown>()];
-  const viewOf = (value: unknown): unknown => {
-    if (!isObject(value)) return value;
-    if (!views.has(value)) {
-      const kind = kindOf(value);
-      const view =
-        kind === "Date" || isBytes(kind)
-          ? copyOf("answer", value)
-          : new Proxy(thawed(value, kind), { ...REFUSALS, get });
-      views.set(value, view);
-      originals.set(view, value);
-    }
-    return views.get(value);
-  };
-  const get = (target: object, key: string | symbol): unknown => {
-    const value: unknown = Reflect.get(target, key);
-    const kind = typeof value === "function" && key !== "constructor" && kindOf(target);
-    if (kind !== "Map" && kind !== "Set") return viewOf(value);
-    if (MUTATORS.includes(String(key))) return refuse;
-    if (key === "get" || key === "has")
-      return (item: unknown) => viewOf((value as Method).call(target, originals.get(item) ?? item));
-    const items = Array.from(target as Iterable<unknown>, viewOf);
-    return (value as Method).bind(kind === "Set" ? new Set(items) : new Map(items as []));
-  };
-  return viewOf(state) as State;
-}
-
-/** Returns a shallow copy of a frozen object, whose proxy would have to return the original parts. */
-function thawed(value: object, kind: string): object {
-  if (Object.isExtensible(value)) return value;
-  if (isCollection(kind)) return kind === "Map" ? new Map(value as []) : new Set(value as []);
-  const copy = emptyOf(kind, Array.isArray(value) ? value.length : 0);
-  for (const [key, part] of Object.entries(value)) putField(copy, key, part);
-  return copy;
-}
-
-const REFUSALS = {
-  defineProperty: refuse,
-  deleteProperty: refuse,
-  setPrototypeOf: refuse,
-  preventExtensions: refuse,
-};
-
-function refuse(): never {
-  throw new TypeError(
-    "a read must not change the state: use propose, or a copy such as toSorted()",
-  );
-}

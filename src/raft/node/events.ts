@@ -109,6 +109,7 @@ export class Events {
       lastApplied,
       voters: configuration.voters.length,
       isVoter: isVoter(configuration, raft.state.options.id),
+      needsOperator: this.#driver.supervisor?.needsOperator === true,
     });
   }
 

@@ -69,9 +69,11 @@ export class LeaderTaskCaller {
       if (command === undefined)
         command = this.#settings.extension.supervised?.whileLeading(cluster);
       if (command === undefined) return undefined;
-      if (command instanceof Uint8Array)
-        return this.#settings.extension.encodeCommand?.(command, true) ?? command;
-      throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
+      if (!(command instanceof Uint8Array))
+        throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
+      const { extension } = this.#settings;
+      const payload = extension.encodeCommand?.(command, true) ?? command;
+      return extension.prepareCommand?.(payload) ?? payload;
     } catch (cause) {
       throw applyError("the function whileLeading has failed", cause);
     }

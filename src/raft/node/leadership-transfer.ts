@@ -162,10 +162,11 @@ export class LeadershipTransfer {
     return await this.#waiters.until(limit.signal, () => {
       const obstacle =
         machine.doubt ??
+        machine.unfit ??
         (parts.verifier.isDisputed ? "the members differ" : availability.suspension);
       if (obstacle !== undefined) return obstacle;
       const step = this.#driver.snapshots.saveLast(changedAt);
-      if (step === "refused") return machine.unfit ?? "the disk has no room";
+      if (step === "refused") return "the disk has no room";
       if (step === "due" && raft.state.now > giveUpAt) return "its state is busy";
       return step === "saved" ? "" : undefined;
     });

@@ -10,6 +10,7 @@ import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { format } from "../util/check-options.ts";
 import type { Applier } from "./applier.ts";
+import { keepLog } from "./backup-log.ts";
 import { bytesOf } from "./snapshots/taker.ts";
 import { inChunks } from "../interfaces/storage.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
@@ -200,6 +201,9 @@ class Repair {
     const { storage, stateMachine, stateMachineName, clock } = this.#settings;
     const { applier, snapshots, state } = this.#node;
     if (storage.keepAside === undefined || !this.keepsBackup) return undefined;
+    const { doubt, unfit } = this.#settings.extension.supervised ?? {};
+    // Only the log has the commands that such a state lacks.
+    if ((doubt ?? unfit) !== undefined) return await keepLog(this.#settings, state);
     // The cluster would refuse new data if the backup took more.
     let room = storage.diskUsage?.roomBytes ?? Infinity;
     const isStopped = (): boolean => this.#isStopped;
@@ -266,10 +270,14 @@ export class Damage {
   }
 
   onFound(where: string): void {
+    this.onWrong(`its state is damaged in ${where}, but not its log`);
+  }
+
+  onWrong(problem: string): void {
     if (!this.isFound && this.#since(this.#triedAt) >= MAX_PAUSE) this.#attempts = 0;
     this.isFound = true;
     this.#logger.error(
-      `its state is damaged in ${where}, but not its log. Keep the data folder: it replaces the state as soon as an intact member can send one`,
+      `${problem}. Keep the data folder: it replaces the state as soon as an intact member can send one`,
     );
   }
 

@@ -44,6 +44,8 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
    * a membership change is stuck, or why a voter is not replaced. `undefined` if there is nothing to explain.
    */
   readonly waitingFor: string | undefined;
+  /** Whether a member with a definition needs an operator: it answers no clients, cannot save its state, or cannot switch to the next version. */
+  readonly needsOperator?: boolean | undefined;
   /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
   readonly progress?: string | undefined;
   /** Number of further voters that can fail before the cluster stops. Only the leader knows it. */
@@ -110,6 +112,7 @@ export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
       (waitsFor && describeObstacle(waitsFor)) ??
       discovery?.remark ??
       (isOutside(driver.raft.state) ? outside : undefined),
+    needsOperator: driver.supervisor?.needsOperator,
     progress: driver.progress,
     tolerance: toleranceOf(driver.raft.state),
     leaderHint: driver.leaderHint,

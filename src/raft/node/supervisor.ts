@@ -1,6 +1,7 @@
 /** Appends the decisions of a `Supervised` machine ahead of the waiting commands, and hides its state while that is in doubt. */
 
 import { clusterTimeNow } from "../core/cluster-time.ts";
+import { has } from "../core/membership.ts";
 import { hasQuorum } from "../core/quorum.ts";
 import type { Raft } from "../core/raft.ts";
 import { configurationOf } from "../core/state.ts";
@@ -8,6 +9,9 @@ import type { Entry, NodeId } from "../core/types.ts";
 import type { Supervised } from "../interfaces/extension.ts";
 import { needsSnapshot } from "../parts/announcements.ts";
 import type { Members } from "../parts/peer-addresses.ts";
+import { keepLog } from "./backup-log.ts";
+import type { Damage } from "./repair.ts";
+import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Settings } from "./options.ts";
 import type { Proposals } from "./proposals.ts";
 import type { Parts } from "../parts/parts.ts";
@@ -17,7 +21,13 @@ interface SupervisedNode<Result> {
   readonly members: Members;
   readonly parts: Parts;
   readonly proposals: Proposals<Result>;
+  readonly snapshots: Snapshots;
+  readonly damage: Damage;
+  track(task: Promise<unknown>): void;
 }
+
+/** Time in milliseconds for which a doubt must last before a leader sends its state. See `mustSendState`. */
+const SEND_AFTER_MS = 10_000;
 
 export class Supervisor<Result> {
   /** Explains why this member answers no clients, if a doubt has lasted. Until then, their calls wait. */
@@ -38,11 +48,32 @@ export class Supervisor<Result> {
     this.#settings = settings;
     this.#machine = machine;
     this.#node = node;
-    machine.start(settings);
+    const { load, clock, logger, storage } = settings;
+    const { state } = node.raft;
+    machine.start({
+      id: settings.raft.id,
+      load,
+      clock,
+      logger,
+      scratch: storage.openScratch?.(),
+      logAtStart: { index: state.log.lastIndex, term: state.currentTerm },
+      savedIndex: () => node.snapshots.stored.savedIndex,
+      leader: () => state.leader,
+      roomBytes: () => storage.diskUsage?.roomBytes,
+      keepLog: () => {
+        const kept = keepLog(settings, state);
+        node.track(kept.catch(() => undefined));
+        return kept;
+      },
+    });
   }
 
   get isInDoubt(): boolean {
     return this.#machine.doubt !== undefined;
+  }
+
+  get needsOperator(): boolean {
+    return this.suspension !== undefined || this.#machine.needsOperator;
   }
 
   /** Whether this leader must send a state that is in doubt, because it can commit nothing without a follower that needs a snapshot. */
@@ -57,7 +88,7 @@ export class Supervisor<Result> {
       const silentMs = now - Math.max(peer.heardAt, leadership.startedAt);
       return silentMs < 2 * options.electionTimeoutMs && !needsSnapshot(peer, log);
     };
-    const hasWaited = now >= this.#doubtSince + this.#machine.doubtMs;
+    const hasWaited = now >= this.#doubtSince + SEND_AFTER_MS;
     return hasWaited && !hasQuorum(configurationOf(state), mayStore);
   }
 
@@ -72,7 +103,9 @@ export class Supervisor<Result> {
     const { raft, members, parts } = this.#node;
     const { leadership, lastApplied, currentTerm: term } = raft.state;
     if (leadership === undefined) return (this.#hasHeld = false);
-    this.#hasHeld = this.#machine.holdsCommands || this.#isDeciding;
+    // A leader that is being removed could not stay to be the witness of an exception.
+    const isLeaving = !has(configurationOf(raft.state).voters, this.#settings.raft.id);
+    this.#hasHeld = this.#machine.holdsCommands(term) || this.#isDeciding || isLeaving;
     const isDue = this.#hasHeld || parts.announcements.hasNews || now >= this.#decideAt;
     if (!mayDecide || !isDue || this.#isDeciding || lastApplied < leadership.firstIndex)
       return this.#hasHeld;
@@ -105,14 +138,20 @@ export class Supervisor<Result> {
 
   onTurn(): void {
     const { now, options } = this.#node.raft.state;
-    const { doubt } = this.#machine;
+    const machine = this.#machine;
+    machine.onTurn(now);
+    const { doubt } = machine;
+    const { damage } = this.#node;
+    if (machine.wantsRepair && !damage.isFound)
+      damage.onWrong(`its state is wrong, because ${doubt}`);
     if (doubt !== this.#doubt) [this.#doubt, this.#doubtSince] = [doubt, now];
     const hasLasted =
       this.suspension !== undefined || now > this.#doubtSince + options.electionTimeoutMs;
     const { name, logger } = this.#settings;
     const before = this.suspension;
     const isSuspended = doubt !== undefined && hasLasted;
-    this.suspension = isSuspended ? `${name} answers no clients, because ${doubt}` : undefined;
+    const reason = isSuspended && [doubt, machine.wayOut].filter(Boolean).join(". ");
+    this.suspension = reason ? `${name} answers no clients, because ${reason}` : undefined;
     if (this.suspension === before) return;
     if (this.suspension === undefined) logger.info(`${name} answers clients again`);
     else logger.error(this.suspension);

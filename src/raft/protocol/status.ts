@@ -12,7 +12,7 @@ import { leaderHintRule } from "./responses.ts";
 
 /**
  * The status of a node at the time of the request, according to the node itself. A client with the application role gets no diagnostics:
- * `version`, `waitingFor`, `progress`, `disk`, `space`, `verification` and `note` are `undefined`, `traffic` is 0, and `members` only have their `id`,
+ * `version`, `waitingFor`, `needsOperator`, `progress`, `disk`, `space`, `verification` and `note` are `undefined`, `traffic` is 0, and `members` only have their `id`,
  * `address` and `learner`.
  */
 export interface RemoteStatus {
@@ -48,6 +48,8 @@ export interface RemoteStatus {
    * `undefined`.
    */
   readonly waitingFor: string | undefined;
+  /** Whether a member with a definition needs an operator: it answers no clients, cannot save its state, or cannot switch to the next version. */
+  readonly needsOperator?: boolean | undefined;
   /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
   readonly progress?: string | undefined;
   /** Number of further voters that can fail before the cluster stops. Only the leader knows it. */
@@ -118,6 +120,7 @@ const statusRule = namedFields({
   snapshotIndex: natural,
   members: membersRule,
   waitingFor: optional(anyText),
+  needsOperator: optional(trueOrFalse),
   progress: optional(anyText),
   tolerance: optional(natural),
   traffic: namedFields({ writes: natural, writeMs: wholeMs, reads: natural, readMs: wholeMs }),

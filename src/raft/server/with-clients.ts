@@ -21,7 +21,8 @@ import { ServedConnection } from "./served-connection.ts";
 import { ClientServer, type ClientHost, type ClientServerOptions } from "./server.ts";
 import { sessionLimitsOf, sessionRules, withSessions, type SessionOptions } from "./sessions.ts";
 import { Timeline } from "./timeline.ts";
-import type { Extension } from "../interfaces/extension.ts";
+import type { CommandRights } from "./authorization.ts";
+import type { ExtendedMachine, Extension } from "../interfaces/extension.ts";
 
 /** Options of every member that serves clients. */
 export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep"> {
@@ -149,6 +150,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     // The result in it was encoded when the session kept it.
     toPlain: packSessionResult,
     answerToPlain: encode,
+    rights: onlyMembersSend((stateMachine as ExtendedMachine).extension?.isPrepared),
     complete: (bytes: Uint8Array) => withLimits(bytes, limits),
     writesIn: (bytes: Uint8Array): number => machine.extension?.writesIn?.(bytes) ?? 1,
     canWait:
@@ -172,4 +174,17 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     stateMachine: machine as StateMachine<Result, Query, Answer, Command>,
     onClient: (host, connection) => new ServedConnection(serverFor(host), connection),
   });
+}
+
+/** Keeps clients from getting around the schema of a command. */
+function onlyMembersSend(isPrepared: Extension["isPrepared"]): CommandRights | undefined {
+  const privilege = { role: "member", action: "send a command that is already parsed" } as const;
+  return (
+    isPrepared && {
+      privilegeOf: (payload) => (isPrepared(payload) ? privilege : undefined),
+      attributed: (payload) => payload,
+      forcedIn: () => undefined,
+      missingIn: () => undefined,
+    }
+  );
 }

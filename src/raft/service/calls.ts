@@ -14,27 +14,22 @@ import type { Batcher, WriteConditions } from "../client/operation.ts";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { LogIndex } from "../core/types.ts";
 import { codeOf, isRaftError, RaftError, rejection } from "../errors.ts";
-import { commandFrom, errorLine, lineOf, MARK, resultFrom } from "../json/definition.ts";
+import { errorLine, MARK, resultFrom } from "../json/commands.ts";
 import type { Machine } from "../json/machine.ts";
-import { fromText, toText } from "../json/values.ts";
+import { copyOf, fromText, toText } from "../json/values.ts";
 import type { RaftNode } from "../node/node.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
 import { orReject, retry } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";
 
-type ProposeOptions = CallOptions & { readonly version?: number | undefined };
 type Select = (state: unknown, info: unknown) => unknown;
 
-const proposeRules = { ...callRules, version: integer(1) };
 const LOCAL = { consistency: "local" } as const;
-const NEWLINE = Buffer.from("\n");
+const GIVEN_UP = Buffer.from(MARK.parsed);
 
 /** Time in milliseconds between two attempts of a read while there is no leader. */
 const RETRY_MS = 20;
-
-/** The leader refuses a whole batch with these codes, although only one of its commands may be the reason. */
-const BATCH_REFUSALS = new Set(["RAFT_INVALID_COMMAND", "RAFT_OTHER_RELEASE", "RAFT_NO_SPACE"]);
 
 /** Time in milliseconds for which a large result is kept for its caller. */
 const KEEP_MS = 60_000;
@@ -130,16 +125,14 @@ export class DefinitionCalls {
     };
   }
 
-  readonly propose = (command: unknown, options?: ProposeOptions): Promise<unknown> =>
+  readonly propose = (name: string, input?: unknown, options?: CallOptions): Promise<unknown> =>
     orReject(() => {
       this.#member.assertRunning();
-      if (options !== undefined) checkOptions(options, proposeRules);
-      const version = options?.version ?? this.#machine.version;
-      const line = lineOf(command, version);
-      if (!this.#knowsVersion)
-        return this.#whenReady(options, (rest) => this.propose(commandFrom(line)?.value, rest));
-      this.#machine.check(command, version);
-      return this.#send(Buffer.from(line), options, this.#batched);
+      if (this.#knowsVersion)
+        return this.#send(this.#machine.parse(name, input), options, this.#batched);
+      if (options !== undefined) checkOptions(options, callRules);
+      const copy = captured(input);
+      return this.#whenReady(options, (rest) => this.propose(name, copy, rest));
     });
 
   readonly read = async (select: unknown, options?: ReadOptions): Promise<unknown> => {
@@ -202,7 +195,7 @@ export class DefinitionCalls {
 
   #send(bytes: Uint8Array, options?: CallOptions, conditions?: WriteConditions): Promise<unknown> {
     const startedAt = this.#now;
-    return this.#member.calls.propose(bytes, this.#accept, options, proposeRules, conditions).then(
+    return this.#member.calls.propose(bytes, this.#accept, options, callRules, conditions).then(
       (line) =>
         line.startsWith(MARK.kept)
           ? this.#keptResult(Number(line.slice(1)), this.#restOf(options, startedAt))
@@ -210,7 +203,8 @@ export class DefinitionCalls {
             ? this.#failure(line, this.#restOf(options, startedAt))
             : resultFrom(line),
       (error: RaftError) => {
-        if (!conditions || error.outcome !== "rejected" || !BATCH_REFUSALS.has(error.code))
+        // A full disk refuses a whole batch, although it may have room for this command.
+        if (!conditions || error.outcome !== "rejected" || error.code !== "RAFT_NO_SPACE")
           throw error;
         return this.#send(bytes, this.#restOf(options, startedAt));
       },
@@ -287,19 +281,21 @@ function batcherOf(sender: string): Batcher {
   const head = Buffer.from(MARK.batch + sender);
   let last: { result?: unknown; lines: string[] } = { lines: [] };
   return {
-    join(commands) {
-      const parts: Uint8Array[] = [head];
-      for (const command of commands) {
-        parts.push(NEWLINE);
-        if (command !== undefined) parts.push(command);
-      }
-      return Buffer.concat(parts);
-    },
+    join: (commands) => Buffer.concat([head, ...commands.map((each) => each ?? GIVEN_UP)]),
     resultAt(result, position) {
       if (last.result !== result) last = { result, lines: textOf(result).split("\n") };
       return [last.lines[position]];
     },
   };
+}
+
+/** Returns a copy of an input that has to wait, because the caller may change it. A schema can also accept values that have no copy. */
+function captured(input: unknown): unknown {
+  try {
+    return copyOf("input", input);
+  } catch {
+    return input;
+  }
 }
 
 function textOf(result: unknown): string {

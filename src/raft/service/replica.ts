@@ -6,7 +6,8 @@ import { RaftError, storageFailure } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
 import type { ClientLink, Transport } from "../interfaces/transport.ts";
-import { definitionRules, MARK, REQUIRED, type AnyDefinition } from "../json/definition.ts";
+import { MARK } from "../json/commands.ts";
+import { definitionRules, REQUIRED, type AnyDefinition } from "../json/definition.ts";
 import { stateMachineOf } from "../json/json-state.ts";
 import { RaftNode, type NodeOptions } from "../node/node.ts";
 import { withClients, type MachineWithClients } from "../server/with-clients.ts";
@@ -22,6 +23,7 @@ import { liveness, readiness, respond } from "../util/http-responses.ts";
 import { withIdentity, withOwnAddress } from "./identity.ts";
 import { limitOfClose, serviceSettingsOf } from "./options.ts";
 import type { ReplicateOptions, ServiceSettings } from "./options.ts";
+import { guardVersion } from "./version-file.ts";
 import { prepareFolder } from "./prepare-folder.ts";
 
 type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "whileLeading">>;
@@ -37,7 +39,9 @@ export async function startReplica(options: Options) {
     ),
   } = options;
   let node: RaftNode | undefined;
-  const defined = options.stateMachine ? undefined : stateMachineOf(options as AnyDefinition);
+  const { acceptFailure = process.env["QUORATE_ACCEPT_FAILURE"] } = options as AnyDefinition;
+  const definition = { ...(options as AnyDefinition), acceptFailure };
+  const defined = options.stateMachine ? undefined : stateMachineOf(definition);
   const { stateMachine, whileLeading } = (
     defined ? { stateMachine: defined } : options
   ) as NodeOptions;
@@ -59,6 +63,7 @@ export async function startReplica(options: Options) {
     const prepared = await (data === undefined
       ? withOwnAddress(settings, data)
       : prepareFolder(settings, { name, isIdle }, logger));
+    if (defined && data !== undefined) guardVersion(data, defined.machine);
     const own = await withIdentity(prepared, settings.data, (named) => (id = named));
     const parts = { ...served, whileLeading, storage, transport, logger };
     node = await RaftNode.start({ ...own, ...parts });

@@ -3,7 +3,14 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { ReadArguments } from "../interfaces/results.ts";
-import type { CommandInfo, Definition, TypesOf } from "../json/definition.ts";
+import type {
+  AllCommands,
+  CallArguments,
+  CheckedDefinition,
+  CommandInfo,
+  CommandResult,
+  StatesOf,
+} from "../json/definition.ts";
 import type { DeepReadonly } from "../json/values.ts";
 import type { NodeOptions, RaftNode } from "../node/node.ts";
 import type { ReplicateOptions } from "./options.ts";
@@ -37,23 +44,28 @@ type Select<State, Answer> = (
   info: Pick<CommandInfo, "version">,
 ) => Answer;
 
-/** The result of `replicate` for a definition. Until a switch, the state and the results are those of `previous`. */
-export interface Replicated<State, Command, Result> extends Replica<Command, Result> {
+/** The result of `replicate` for a definition. Until a switch, the state and the commands are those of `previous`. */
+export interface Replicated<State, Commands> extends Omit<Replica<never, never>, "propose"> {
   /**
-   * Like `Replica.propose`. It also rejects with the `Refusal` of `apply`, and with `RAFT_APPLY_FAILED` after any other exception.
+   * Replicates the command with this name, and resolves with a copy of its result. The command takes effect at most once, also if it has to
+   * be sent again. Rejects like `RaftClient.propose`, and with:
    *
-   * The command is for one `version`, by default the one in force on this member. Under any other, it has no effect, and rejects with
-   * `RAFT_OTHER_RELEASE`. So pass `version` with a command that the previous version would misread.
+   * - the `Refusal` of the command, or `RAFT_APPLY_FAILED` after any other exception;
+   * - `RAFT_INVALID_COMMAND` if the input cannot be stored or does not fit its schema;
+   * - `RAFT_OTHER_RELEASE` if the version in force has no such command. It then has no effect.
    */
-  propose(
+  propose<Name extends keyof Commands & string>(
     this: void,
-    command: Command,
-    options?: CallOptions & { readonly version?: number | undefined },
-  ): Promise<Result>;
+    name: Name,
+    ...rest: CallArguments<Commands[Name], CallOptions>
+  ): Promise<CommandResult<Commands[Name]>>;
   /**
    * Resolves with a copy of the value that `select` returns, or of the whole state. The read is linearizable by default. A local one sees at
-   * least the acknowledged commands of this process. Rejects with `RAFT_QUERY_FAILED` if `select` throws or tries to change a small state, and
-   * with `RAFT_TIMEOUT`, `RAFT_ABORTED` or `RAFT_STOPPED`. Only the types protect a large state.
+   * least the acknowledged commands of this process. Rejects with `RAFT_QUERY_FAILED` if `select` throws, and with `RAFT_TIMEOUT`,
+   * `RAFT_ABORTED` or `RAFT_STOPPED`.
+   *
+   * `select` gets the real state, and must not change it. Only the types and `simulate` check that. The root is a new object after each change,
+   * unless `initial` has no fields. Inner objects change in place.
    */
   read<Answer = State>(
     this: void,
@@ -90,23 +102,18 @@ export function replicate<Result, Query, Answer, Command extends Uint8Array = Ui
  * or their environment variables.
  *
  * ```ts
- * const counter = await replicate({ name: "counter", initial: { total: 0 }, apply: (state, add: number) => (state.total += add) });
- * await counter.propose(5);
+ * const counter = await replicate({ name: "counter", initial: { total: 0 }, commands: { add: (state, n: number) => (state.total += n) } });
+ * await counter.propose("add", 5);
  * await counter.read((state) => state.total);
  * ```
  *
  * Resolves when the member has started, which can be before the cluster has a leader. Rejects with `RAFT_INVALID_OPTION`,
- * `RAFT_DATA_IN_USE`, `RAFT_WRONG_CLUSTER` if the folder does not fit `name` or `peers`, or like `RaftNode.start`.
+ * `RAFT_DATA_IN_USE`, `RAFT_WRONG_CLUSTER` if the folder does not fit `name` or `peers`, `RAFT_FORMAT_VERSION` if the definition has
+ * other fields or commands than the version in force, or like `RaftNode.start`.
  */
-export function replicate<State extends object, Command, Result, Previous = never>(
-  options: Definition<State, Command, Result, Previous> & ReplicateOptions,
-): Promise<
-  Replicated<
-    State | TypesOf<Previous>["state"],
-    Command | TypesOf<Previous>["command"],
-    Result | TypesOf<Previous>["result"]
-  >
->;
+export function replicate<State extends object, Commands, Schemas, Previous = never>(
+  options: CheckedDefinition<State, Commands, Previous, Schemas> & ReplicateOptions,
+): Promise<Replicated<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>;
 export async function replicate(options: ReplicateOptions): Promise<Replica<never, unknown>> {
   // A program with a bare `RaftNode` loads neither the client nor the sessions.
   return (await import("./replica.ts")).startReplica(options);

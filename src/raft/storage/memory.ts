@@ -13,6 +13,7 @@ export class MemoryDisk {
   readonly #files = new Map<string, Buffer>();
   /** The folder that is open. */
   #owner: LogFolder | undefined;
+  #scratch = "";
 
   /** Simulates a crash. The storage that had the disk open can no longer use it, and its writes in progress are lost. */
   crash(): void {
@@ -65,6 +66,11 @@ export class MemoryDisk {
         }),
       remove: (name) => soon(() => void files.delete(name)),
       sync: () => soon(() => undefined),
+      openScratch: () => ({
+        found: this.#scratch,
+        append: (text) => void (this.#owner === folder && (this.#scratch += text)),
+        replace: (text) => void (this.#owner === folder && (this.#scratch = text)),
+      }),
       close: async () => {
         if (this.#owner === folder) this.#owner = undefined;
       },

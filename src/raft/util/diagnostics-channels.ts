@@ -27,6 +27,8 @@ export interface MonitoringEvents {
     readonly voters: number;
     /** Whether the member is a voter. */
     readonly isVoter: boolean;
+    /** See `NodeStatus.needsOperator`. */
+    readonly needsOperator: boolean;
   };
   /** Published when a member answers requests, or a client connects or disconnects. All numbers except `clients` are running totals. */
   readonly "quorate:requests": Traffic & {

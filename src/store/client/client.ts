@@ -31,7 +31,7 @@ import type {
   MachineClient,
   ValueIn,
 } from "../protocol/define-machine.ts";
-import type { StandardSchema } from "../protocol/schemas.ts";
+import type { StandardSchema } from "../../raft/util/schemas.ts";
 import { streamBackup } from "./backup.ts";
 import { loadCache, type CacheOptions, type Cache } from "./cache.ts";
 import { plainPuts, storeCalls, type Convert, type GetResult, type StoreCalls } from "./calls.ts";

@@ -166,6 +166,11 @@ export class Metrics {
     "quorate_quarantined",
     "1 if the member answers no clients, because it has differed twice.",
   );
+  readonly #needsOperator = new Metric(
+    "gauge",
+    "quorate_needs_operator",
+    "1 if a member of replicate answers no clients after an exception, cannot save its state, or cannot switch to the next version.",
+  );
   readonly #certificateEnd = new Metric(
     "gauge",
     "quorate_certificate_expiry_timestamp_seconds",
@@ -208,6 +213,7 @@ export class Metrics {
       const labels = this.#labelsOf(member);
       this.#voters.set(labels, event.voters);
       this.#voter.set(labels, Number(event.isVoter));
+      this.#needsOperator.set(labels, Number(event.needsOperator));
       // A rate shows no rise from a counter that did not exist before.
       this.#refusals.add(labels, 0);
       this.#turns.observe(labels, durationMs / 1000);
@@ -300,6 +306,7 @@ export class Metrics {
       this.#unchecked,
       this.#differs,
       this.#quarantined,
+      this.#needsOperator,
       this.#certificateEnd,
       this.#retries,
       this.#disconnects,

@@ -19,7 +19,8 @@ import { keyFrom, orInvalid, textUpTo } from "./values.ts";
 import type { QueueOf } from "./define-queue.ts";
 import type { JobOptions, MessageOptions, SendSignal } from "./job-arguments.ts";
 import type { Plain, PlainResult, Writable } from "./plain-types.ts";
-import { parserOf, type Parse, type StandardSchema } from "./schemas.ts";
+import type { Parse, StandardSchema } from "../../raft/util/schemas.ts";
+import { parserOf } from "./schemas.ts";
 import type { Migration, RowType } from "./rows.ts";
 
 declare const VALUE: unique symbol;

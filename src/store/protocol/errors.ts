@@ -1,6 +1,6 @@
 /** The codes and the properties that the store adds to `RaftError`. */
 
-import { rejection, type RaftError } from "../../raft/errors.ts";
+import type {} from "../../raft/errors.ts";
 
 declare module "../../raft/errors.ts" {
   interface ErrorCodes {
@@ -16,21 +16,7 @@ declare module "../../raft/errors.ts" {
   }
 
   interface RaftError {
-    /** The first 20 problems in the data. Only set if the code is `RAFT_INVALID_COMMAND` and a schema or an index refuses the data. */
-    readonly issues?: readonly DataIssue[];
     /** 409 if a unique index has refused a write, and otherwise not set. Web frameworks use it as the status of their response. */
     readonly statusCode?: number;
   }
-}
-
-/** A part of some data that does not fit its schema. */
-export interface DataIssue {
-  readonly message: string;
-  /** The names of the fields and the positions in arrays that lead to this part. */
-  readonly path: readonly (string | number)[];
-}
-
-/** Creates the error for data that a schema or an index refuses. */
-export function invalidData(message: string, issues: readonly DataIssue[]): RaftError {
-  return Object.assign(rejection("RAFT_INVALID_COMMAND", message), { issues });
 }

@@ -15,7 +15,7 @@ import {
   trueOrFalse,
 } from "../../raft/util/check-options.ts";
 import { command, OF_LEADER, resultOf } from "./declarations.ts";
-import { invalidData } from "./errors.ts";
+import { invalidData } from "../../raft/util/schemas.ts";
 import type { IndexRangeOptions, IndexScanOptions, Row } from "./index-types.ts";
 import { keyQueries } from "./keys.ts";
 import { isValidDate } from "./plain-data.ts";

@@ -1,91 +1,16 @@
-/** Checks data with the schema of an application. `apply` never does this. */
+/** Checks rows, jobs and arguments with the schemas of an application. */
 
-import { rejection } from "../../raft/errors.ts";
-import { isObject, must, throwIfInvalid } from "../../raft/util/check-options.ts";
-import { isPromise } from "../../raft/util/promises.ts";
+import { parserFor, type Parse } from "../../raft/util/schemas.ts";
 import { attempt } from "./error-fields.ts";
-import { invalidData, type DataIssue } from "./errors.ts";
 import { snapshotOf } from "./hidden-fields.ts";
-
-/** A schema of zod, valibot, ArkType or any other library that follows https://standardschema.dev, version 1. It must be synchronous. */
-export interface StandardSchema<Input = unknown, Output = Input> {
-  readonly "~standard": {
-    readonly version: 1;
-    readonly validate: (value: unknown) => Verdict | Promise<Verdict>;
-    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
-  };
-}
-
-interface Verdict {
-  readonly value?: unknown;
-  readonly issues?: readonly Issue[] | undefined;
-}
-
-interface Issue {
-  readonly message: string;
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
-}
-
-/** The type that a schema accepts. */
-export type InputOf<Schema extends StandardSchema> = NonNullable<
-  Schema["~standard"]["types"]
->["input"];
-
-/** The type that a schema returns, after its defaults and transforms. */
-export type OutputOf<Schema extends StandardSchema> = NonNullable<
-  Schema["~standard"]["types"]
->["output"];
-
-/** Returns the output of a schema. Throws `RAFT_INVALID_COMMAND` with `issues`. The error message refers to the data as `name`. */
-export type Parse = (name: string, data: unknown) => unknown;
-
-/** Maximum number of issues in an error, maximum number of issues in its message, and maximum length of each text in an issue. */
-const MAX_ISSUES = 20;
-const MAX_NAMED_ISSUES = 5;
-const MAX_TEXT_LENGTH = 200;
-
-// The schemas of ArkType are functions.
-const schemaRule = must(
-  "a Standard Schema, such as one of zod, valibot or ArkType",
-  (value) =>
-    typeof (value as Partial<StandardSchema> | null)?.["~standard"]?.validate === "function",
-);
 
 /** Returns a function that checks data with the schema, or `undefined` if there is no schema. Throws `RAFT_INVALID_OPTION`. */
 export function parserOf(schema: unknown): Parse | undefined {
   if (schema === undefined) return undefined;
-  throwIfInvalid(schemaRule("the schema", schema));
-  const standard = (schema as StandardSchema)["~standard"];
+  const parse = parserFor(schema);
   return (name, data) => {
-    const verdict = standard.validate(data);
-    if (isPromise(verdict)) {
-      verdict.then(undefined, () => undefined);
-      // zod also returns a promise if a function of the schema throws.
-      const text = `${name} cannot be checked, because its schema is asynchronous or has thrown an error`;
-      throw rejection("RAFT_INVALID_COMMAND", `${text}: a schema must return its issues at once`);
-    }
+    const output = parse(name, data);
     // Libraries put the same objects of a default into each output. Data with a cycle has no copy.
-    if (verdict.issues === undefined)
-      return attempt(() => snapshotOf(verdict.value)) ?? verdict.value;
-    const issues = Array.from(verdict.issues.slice(0, MAX_ISSUES), issueFrom);
-    const texts = issues
-      .slice(0, MAX_NAMED_ISSUES)
-      .map(({ path, message }) => (path.length === 0 ? message : `${path.join(".")}: ${message}`));
-    const rest = verdict.issues.length - texts.length;
-    const text = `${name} does not fit its schema: ${texts.join("; ")}`;
-    throw invalidData(rest > 0 ? `${text}; and ${rest} more` : text, issues);
+    return attempt(() => snapshotOf(output)) ?? output;
   };
-}
-
-/** Keeps only what the standard describes. The other fields of an issue can contain the whole input. */
-function issueFrom({ message, path = [] }: Issue): DataIssue {
-  const keys = Array.from(path, (step) => (isObject(step) ? step.key : step));
-  return {
-    message: shortened(message),
-    path: keys.map((key) => (typeof key === "number" ? key : shortened(String(key)))),
-  };
-}
-
-function shortened(text: string): string {
-  return text.slice(0, MAX_TEXT_LENGTH).toWellFormed();
 }

@@ -9,7 +9,8 @@ import { DefinitionCalls, MemberCalls } from "../../../src/raft/service/calls.ts
 import { Lines } from "../../store/embed/members.ts";
 import { Cluster } from "../../support/cluster.ts";
 
-type Member<State> = Replicated<State, unknown, unknown> & { logger: Lines; kill(): Promise<void> };
+type Commands = Record<string, (state: never, input?: unknown) => unknown>;
+type Member<State> = Replicated<State, Commands> & { logger: Lines; kill(): Promise<void> };
 
 /** Starts one member for each definition. They are numbered from 1, and the first one leads. */
 export async function membersOf<State = Record<string, unknown>>(...definitions: object[]) {

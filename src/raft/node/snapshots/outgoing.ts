@@ -107,6 +107,7 @@ export class Outgoing {
   onIdle(): void {
     // An intact member should send its state.
     if (this.#suspectFiles > 0 || this.#node.damage.mayHandOver) return;
+    if (this.#settings.extension.supervised?.unfit !== undefined) return;
     for (const transfer of this.#transfers.values())
       if (transfer.sender === undefined && !transfer.isPostponed)
         this.#capture(transfer, this.#describe());
@@ -299,7 +300,8 @@ class SnapshotSender {
     this.#pieceBytes = bounds.pieceBytes;
     const { files } = addressed;
     const source = files === undefined ? stateMachine : { snapshot: () => this.#read(files) };
-    this.#chunks = snapshotChunks(source, this.index, () => !this.#ended, bounds.chunkBytes);
+    const wish = { isWanted: () => !this.#ended, abandon: () => this.end(false) };
+    this.#chunks = snapshotChunks(source, this.index, wish, bounds.chunkBytes);
     node.track(node.applier.capture(() => this.#fillWindow(), files !== undefined));
   }
 

@@ -58,7 +58,6 @@ export class Snapshots implements Part {
   /** Saves a snapshot that includes `index` before a stop. Call it after each turn, until it returns `"saved"` or `"refused"`. */
   saveLast(index: LogIndex): "due" | "saving" | "saved" | "refused" {
     const { taker } = this;
-    taker.isLast = true;
     if (this.#node.state.snapshot.lastIncluded.index >= index)
       return this.stored.isSaved(index) ? "saved" : "saving";
     if (taker.activity !== undefined) return taker.activity;
@@ -135,7 +134,7 @@ export class Snapshots implements Part {
     );
     if (taking === undefined) return;
     const reported = taking.then((input) => {
-      if (input === undefined) return this.taker.isLast ? node.report({ type: "tick" }) : undefined;
+      if (input === undefined) return node.wantTurn();
       this.stored.onStaged(input.id);
       this.#publish("taken", input.index);
       node.report(input);

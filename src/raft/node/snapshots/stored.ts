@@ -19,6 +19,7 @@ export class StoredSnapshots {
   pinned: { requested?: string | undefined; restoring?: string } = {};
   /** The snapshot with which a restart would begin. */
   current: string;
+  #savedIndex: LogIndex;
   readonly #settings: Settings;
   readonly #node: SnapshotHost;
   /** The snapshots that the storage was asked to make current, oldest first. */
@@ -32,7 +33,14 @@ export class StoredSnapshots {
     this.#settings = settings;
     this.#node = node;
     this.current = current;
+    this.#savedIndex = node.state.snapshot.lastIncluded.index;
     this.#all.add(current);
+  }
+
+  /** A lower bound for the log index of `current`. */
+  get savedIndex(): LogIndex {
+    const { id, lastIncluded } = this.#node.state.snapshot;
+    return (this.#savedIndex = this.current === id ? lastIncluded.index : this.#savedIndex);
   }
 
   /** Whether the current snapshot includes `index`, and is on disk. */

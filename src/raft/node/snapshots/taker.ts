@@ -6,6 +6,7 @@
 
 import type { Input } from "../../core/ready.ts";
 import type { Entry, LogIndex } from "../../core/types.ts";
+import { Unserializable } from "../../interfaces/extension.ts";
 import type { DurableState, StateMachine } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
 import { randomHex } from "../../util/random.ts";
@@ -43,6 +44,9 @@ const URGENT_SNAPSHOT_MS = 5000;
 /** A snapshot that the state machine asks for waits this many times as long as the last one took. */
 const REST = 10;
 
+/** The snapshots after comparisons write at most this many bytes per millisecond, which is 1.4 GB a day. */
+const AGREED_BYTES_PER_MS = 16;
+
 type SnapshotTaken = Extract<Input, { readonly type: "snapshotTaken" }>;
 
 /** A snapshot in progress. */
@@ -61,12 +65,13 @@ export function snapshotId(index: LogIndex, { random }: Pick<Settings, "random">
  * Later commands are applied while the other chunks are read.
  *
  * Ends early when `isWanted` returns false, so the caller must check that before it uses a chunk. An
- * error of the state machine becomes `RAFT_APPLY_FAILED`, or is ignored if the snapshot is no longer wanted.
+ * error of the state machine becomes `RAFT_APPLY_FAILED`, or is ignored if the snapshot is no longer wanted. If the snapshot
+ * would change a value, `abandon` must make it unwanted.
  */
 export function snapshotChunks(
   machine: Pick<StateMachine, "snapshot">,
   index: LogIndex,
-  isWanted: () => boolean,
+  { isWanted, abandon }: { readonly isWanted: () => boolean; readonly abandon: () => void },
   maxBytes?: number,
 ): AsyncGenerator<Uint8Array, void> {
   async function* whileWanted(): AsyncGenerator<Uint8Array> {
@@ -76,6 +81,7 @@ export function snapshotChunks(
         yield bytes;
       }
     } catch (cause) {
+      if (cause instanceof Unserializable) abandon();
       if (isWanted())
         throw applyError(`the state machine cannot take a snapshot at ${index}`, cause);
     }
@@ -101,9 +107,6 @@ export async function* bytesOf(
 export class SnapshotTaker {
   /** Whether a snapshot is due, whatever the policy says. */
   isForced = false;
-  /** Whether the node is about to stop. It then drops a snapshot that would change a value, because the log still gives the right one. */
-  isLast = false;
-  #wasUnfit = false;
   readonly #settings: Settings;
   readonly #node: SnapshotHost;
   readonly #marks: LogMarks;
@@ -156,10 +159,10 @@ export class SnapshotTaker {
     return atLimit("unflushedBytes", bytes > unflushedBytes) ? this.flushing : undefined;
   }
 
-  /** Whether a snapshot is being taken, or the last one could not be kept. */
+  /** Whether a snapshot is being taken, or the disk had no room for the last one. */
   get activity(): "saving" | "refused" | undefined {
     if (this.#taking !== undefined) return "saving";
-    return this.#wasUnfit || this.#lackedRoom ? "refused" : undefined;
+    return this.#lackedRoom ? "refused" : undefined;
   }
 
   /** Abandons the current snapshot, if there is one. */
@@ -185,8 +188,7 @@ export class SnapshotTaker {
     // A durable state can be ahead of these entries after a restart. A new member has no cluster to name in a snapshot yet.
     if (last.index < Math.max(1, stateIndex)) return undefined;
     if (this.#taking !== undefined || !this.#isPossible()) return undefined;
-    const isDue = this.#isDue();
-    return isDue || this.#isAsked() ? this.#take(last, compactTo(this.#cut()), isDue) : undefined;
+    return this.#isDue() || this.#isAsked() ? this.#take(last, compactTo(this.#cut())) : undefined;
   }
 
   /**
@@ -240,14 +242,22 @@ export class SnapshotTaker {
     // Each turn asks, also those that only answer reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    return this.#settings.extension.supervised?.doubt === undefined;
+    const { doubt, unfit } = this.#settings.extension.supervised ?? {};
+    return (doubt ?? unfit) === undefined;
   }
 
-  /** Whether the state machine asks for an early snapshot. It gets none that would change a value, because the log still gives the right one. */
+  /**
+   * Whether an early snapshot of a definition is due: the machine asks for it, or the members have agreed on a later state. A restart with
+   * other code then repeats only the last commands.
+   */
   #isAsked(): boolean {
-    const { unfit, snapshotThrough = 0 } = this.#settings.extension.supervised ?? {};
-    if (snapshotThrough <= this.#taken.index || unfit !== undefined) return false;
-    return this.#ageMs >= REST * this.#tookMs;
+    const { supervised } = this.#settings.extension;
+    if (supervised === undefined) return false;
+    const { index } = this.#taken;
+    if (supervised.snapshotThrough > index) return this.#ageMs >= REST * this.#tookMs;
+    const agreed = Math.min(this.#node.parts.verifier.agreedIndex, supervised.changedAt);
+    if (agreed <= index || supervised.unsureThrough > index) return false;
+    return this.#ageMs >= Math.max(REST * this.#tookMs, this.#size / AGREED_BYTES_PER_MS);
   }
 
   #isDue(): boolean {
@@ -276,13 +286,12 @@ export class SnapshotTaker {
   async #take(
     { index, time }: Pick<Entry, "index" | "time">,
     compactTo: LogIndex,
-    isDue: boolean,
   ): Promise<SnapshotTaken | undefined> {
     const [former, wasForced] = [this.#taken, this.isForced];
     this.#taken = this.#marks.end;
     this.#lackedRoom = false;
     this.isForced = false;
-    const { stateMachine, extension, storage, clock } = this.#settings;
+    const { stateMachine, storage, clock } = this.#settings;
     const { space, verifier } = this.#node.parts;
     const id = snapshotId(index, this.#settings);
     const startedAt = clock.now();
@@ -296,22 +305,22 @@ export class SnapshotTaker {
       }
       let chunk = 0;
       let size = 0;
+      const abandon = (): void => {
+        if (!taking.isWanted) return;
+        taking.isWanted = false;
+        this.#taken = former;
+        this.isForced ||= wasForced;
+      };
+      const wish = { isWanted: () => taking.isWanted, abandon };
       // The first step captures the state before any other command is applied.
-      for await (const bytes of snapshotChunks(stateMachine, index, () => taking.isWanted)) {
-        if (taking.isWanted && !space.hasRoomFor(bytes.length, "a snapshot")) {
-          taking.isWanted = false;
-          this.#lackedRoom = true;
-          this.#taken = former;
-          this.isForced ||= wasForced;
-        }
+      for await (const bytes of snapshotChunks(stateMachine, index, wish)) {
+        this.#lackedRoom = taking.isWanted && !space.hasRoomFor(bytes.length, "a snapshot");
+        if (this.#lackedRoom) abandon();
         if (!taking.isWanted) break;
         await storage.stageChunk(id, chunk++, bytes);
         size += bytes.length;
       }
-      const isUnfit = (this.isLast || !isDue) && extension.supervised?.unfit !== undefined;
-      this.#wasUnfit = isUnfit && this.isLast;
-      if (isUnfit && taking.isWanted) this.#taken = former;
-      if (!taking.isWanted || isUnfit) {
+      if (!taking.isWanted) {
         // If the node is stopping, the storage deletes the staged chunks when it is opened again.
         if (!this.#stopped) await storage.dropSnapshot(id);
         return undefined;

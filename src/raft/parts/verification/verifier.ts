@@ -78,6 +78,12 @@ export class Verifier implements Part {
     return this.#isOwn && this.#strikes > 0;
   }
 
+  /** The log index at which the present state of this member was found equal to that of a majority, or 0. It is 0 during a dispute. */
+  get agreedIndex(): LogIndex {
+    const attended = this.#attended;
+    return attended?.outcome === "equal" && !this.isDisputed ? attended.index : 0;
+  }
+
   /**
    * Returns a function that says whether the commands so far have been compared, or need not be. Call that after each turn: it asks the leader
    * for a check, and gives up after `SILENT_TIMEOUTS`.
@@ -284,11 +290,11 @@ export class Verifier implements Part {
   }
 }
 
-/** A restart applies the commands since the last snapshot again, so the right code can heal the state of a definition. */
+/** The repair comes first. A restart with other code would also apply commands again on which the members have agreed. */
 function waysOut(name: string): string {
   return (
-    `if the majority is right, restart ${name} with their code, or run "quorate repair ${name}". ` +
-    `If ${name} is right, restart the others with its code, or run "quorate repair OTHER --from ${name}" for each`
+    `if the majority is right, run "quorate repair ${name}". If ${name} is right, run "quorate repair OTHER --from ${name}" for each other member. ` +
+    "Only after its repair, give a member the right code"
   );
 }
 

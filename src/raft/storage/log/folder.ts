@@ -3,6 +3,8 @@
  * real file system by one with faults.
  */
 
+import type { ScratchFile } from "../../interfaces/storage.ts";
+
 /** An open file. */
 export interface LogFile {
   /** Size in bytes when the file was opened. */
@@ -39,6 +41,8 @@ export interface LogFolder {
   sync(): Promise<void>;
   /** Measures the disk space. Missing if the files are not on a disk. */
   readonly gauge?: DiskGauge;
+  /** Implements `Storage.openScratch`. */
+  openScratch?(): ScratchFile | undefined;
   /** Unlocks the folder. Calls after the first have no effect. */
   close(): Promise<void>;
 }

@@ -8,6 +8,7 @@ import {
   type DiskUsage,
   type EntryRange,
   type OpenedStorage,
+  type ScratchFile,
   type Storage,
   type StorageIdentity,
 } from "../../interfaces/storage.ts";
@@ -114,6 +115,14 @@ export class LogStorage implements Storage {
 
   async recordFounding(founding: FoundingRecord): Promise<void> {
     await this.#usable().writer.add({ founding });
+  }
+
+  openScratch(): ScratchFile | undefined {
+    try {
+      return this.#folder.openScratch?.();
+    } catch (error) {
+      throw storageFailure(error, "cannot open the watermark");
+    }
   }
 
   close(): Promise<void> {

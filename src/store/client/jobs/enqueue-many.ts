@@ -11,7 +11,7 @@ import type { CallOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../raft/core/types.ts";
 import { isRaftError, rejection } from "../../../raft/errors.ts";
 import { encodeCommand } from "../../protocol/commands.ts";
-import { invalidData } from "../../protocol/errors.ts";
+import { invalidData } from "../../../raft/util/schemas.ts";
 import type { EnqueueOperation } from "../../protocol/job-operations.ts";
 import { jobOperation, jobRules } from "../../protocol/job-arguments.ts";
 import type { Named } from "../../protocol/define-queue.ts";

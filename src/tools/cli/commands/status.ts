@@ -56,7 +56,8 @@ export function status(command: Command): void {
 entry that it has applied, the range of its log, its last snapshot, how much of its disk is used and free, and its version.
 If a member does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
 commit have been waiting for a source for 5 seconds, and one has the result of the last comparison of the states. The exit code is 1 if no endpoint
-responds, or, without --ready, if a member is in quarantine.`,
+responds, or, without --ready, if a member needs an operator: it is in quarantine, answers no clients after an exception, cannot save its
+state, or waits for a dead member before the next version.`,
     )
     .option(
       "--ready [ID]",
@@ -83,13 +84,14 @@ async function show(flags: ClientFlags & { readonly ready?: string | true }): Pr
   const problems = obstacles.filter((obstacle) => obstacle !== undefined);
   for (const problem of problems) printError(problem);
   if (problems.length > 0 || reports.every((reply) => "error" in reply)) throw new Exit(1);
-  if (flags.ready === undefined && reports.some(isInQuarantine)) throw new Exit(1);
+  if (flags.ready === undefined && reports.some(needsOperator)) throw new Exit(1);
 }
 
 /** A member that was just repaired waits for nothing, although the last check still speaks against it. */
-function isInQuarantine(reply: Report): boolean {
+function needsOperator(reply: Report): boolean {
   if ("error" in reply || reply.status.waitingFor === undefined) return false;
-  return isQuarantined(reply.status.id, reply.status.verification);
+  const { id, verification } = reply.status;
+  return reply.status.needsOperator === true || isQuarantined(id, verification);
 }
 
 /** Waits for `RaftNode.ready` of a member. Returns the reason if that takes too long. */

@@ -2,7 +2,7 @@
 
 import { inspect } from "node:util";
 import { codeOf, isRaftError, type RaftErrorCode } from "../../../../../src/raft/errors.ts";
-import type { StandardSchema } from "../../../../../src/store/protocol/schemas.ts";
+import type { StandardSchema } from "../../../../../src/raft/util/schemas.ts";
 import type { Process } from "../../clients/process.ts";
 
 export type Tourist = Pick<Process, "store" | "kv" | "clock" | "rng" | "hasCorrectClocks">;

@@ -1,0 +1,114 @@
+/**
+ * Encodes the commands of a definition, and their results.
+ *
+ * A command is one line: its name, a tab, and its input as JSON. A result is one line of JSON, too. Other results begin with a `MARK`, with
+ * which no JSON begins.
+ */
+
+import { RaftError, rejection } from "../errors.ts";
+import type { Outcome, RaftErrorCode } from "../errors.ts";
+import { DECODE_RESULT } from "../interfaces/state-machine.ts";
+import { format, isObject } from "../util/check-options.ts";
+import { isRefusal, Refusal } from "../util/refusal.ts";
+import { fromText, toText } from "./values.ts";
+
+declare const CALL: unique symbol;
+
+/** The bytes of a command for a definition. The `CALL` property carries the types of its name and input, and does not exist at runtime. */
+export type JsonCommand<Call> = Uint8Array & { readonly [CALL]: Call };
+
+/**
+ * Encodes a command for `RaftClient.propose` or `RaftNode.propose`. The leader parses `input` with the command's schema. Pass the result
+ * itself to `propose`, because a copy of its bytes gets an encoded result. Throws `RAFT_INVALID_COMMAND` with the path of a value that
+ * cannot be stored.
+ */
+export function jsonCommand<const Name extends string>(name: Name): JsonCommand<[Name]>;
+export function jsonCommand<const Name extends string, const Input>(
+  name: Name,
+  input: Input,
+): JsonCommand<[Name, Input]>;
+export function jsonCommand(name: string, input?: unknown): Uint8Array {
+  const bytes = Buffer.from(MARK.raw + lineOf(name, input));
+  return Object.defineProperty(bytes, DECODE_RESULT, { value: resultFrom });
+}
+
+/** The first characters of payloads, and of results that are not plain JSON. @internal */
+export const MARK = {
+  /** A payload with one command whose input has not met its schema yet. It never enters the log. */
+  raw: "+",
+  /** A payload with one parsed command. */
+  parsed: "\n",
+  /** A payload with the name of the sender, followed by payloads of the kind `parsed`. The result has one line for each of them. */
+  batch: "*",
+  /** A payload with a `Decision` of the leader. */
+  decision: "=",
+  refusal: "!",
+  error: "?",
+  /** A result for which its batch has no room. The sender's member keeps it under the number that follows. */
+  kept: ">",
+} as const;
+
+/** @internal */
+export const NAME_RULE = "1 to 128 characters, without control characters";
+
+/** @internal */
+export function isCommandName(name: unknown): name is string {
+  return typeof name === "string" && /^[^\p{Cc}\p{Cs}]{1,128}$/u.test(name);
+}
+
+/** Encodes a command. Throws `RAFT_INVALID_COMMAND`. @internal */
+export function lineOf(name: string, input: unknown): string {
+  try {
+    if (isCommandName(name))
+      return input === undefined ? name : `${name}\t${toText("input", input)}`;
+    throw new TypeError(`a command begins with a name of ${NAME_RULE}, not with ${format(name)}`);
+  } catch (cause) {
+    throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
+  }
+}
+
+/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop every member. @internal */
+export function commandFrom(line: string): { name: string; input: unknown } | undefined {
+  const tab = line.indexOf("\t");
+  try {
+    if (tab < 0) return { name: line, input: undefined };
+    return { name: line.slice(0, tab), input: fromText(line.slice(tab + 1)) };
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+    return undefined;
+  }
+}
+
+/** Encodes what a command has returned, or its refusal. Never throws. @internal */
+export function resultLine(result: unknown): string {
+  try {
+    if (result === undefined) return "";
+    if (!isObject(result) || !isRefusal(result)) return toText("result", result);
+    return MARK.refusal + toText("refusal", { code: result.code, fields: result.fields });
+  } catch (error) {
+    const text = `the command was applied, but ${describeThrown(error)}`;
+    return errorLine("RAFT_APPLY_FAILED", "unknown", text);
+  }
+}
+
+/** @internal */
+export function errorLine(code: RaftErrorCode, outcome: Outcome, message: string): string {
+  return MARK.error + JSON.stringify([code, outcome, message]);
+}
+
+/** Decodes a result. Throws the `Refusal` or the `RaftError` that it stands for. @internal */
+export function resultFrom(line: string): unknown {
+  if (line.startsWith(MARK.refusal)) {
+    const { code, fields } = fromText(line.slice(1), true) as Refusal;
+    throw new Refusal(code, fields);
+  }
+  if (!line.startsWith(MARK.error)) return line === "" ? undefined : fromText(line, true);
+  const [code, outcome, message] = JSON.parse(line.slice(1)) as Parameters<typeof errorLine>;
+  throw new RaftError(code, message, { outcome });
+}
+
+/** Returns a short text for any value that a user's code has thrown. @internal */
+export function describeThrown(error: unknown): string {
+  const message = isObject(error) ? error["message"] : error;
+  return (typeof message === "string" ? message : format(error)).slice(0, 1000).toWellFormed();
+}

@@ -1,0 +1,34 @@
+/**
+ * Keeps the fields and commands of the version in force in the file `log/version`. So `replicate` can refuse other code before it changes
+ * the folder. The log has the same facts, and stops a member with such code if the file is missing or old.
+ */
+
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import type { Machine } from "../json/machine.ts";
+import type { Outline } from "../json/version.ts";
+import { PRIVATE_FILE } from "../util/folders.ts";
+
+/** Compares the machine with the file, and then keeps the file up to date. Throws `RAFT_FORMAT_VERSION`. */
+export function guardVersion(folder: string, machine: Machine): void {
+  const path = join(folder, "log", "version");
+  const { name } = machine.definition;
+  let stored: (Outline & { readonly name: string }) | undefined;
+  try {
+    stored = JSON.parse(readFileSync(path, "utf8")) as typeof stored;
+  } catch {
+    // The folder is new, or a crash has cut the file.
+  }
+  // The log may have a later version, which the code need not have a predecessor for.
+  if (stored?.name === name && stored.version >= Math.min(...machine.versions.keys()))
+    machine.assertFits(stored);
+  machine.onVersion = ({ version, fields, names }) => {
+    if (version <= (stored?.version ?? 0)) return;
+    stored = { name, version, fields, names };
+    try {
+      writeFileSync(path, JSON.stringify(stored), { mode: PRIVATE_FILE });
+    } catch {
+      // The disk is full, for example.
+    }
+  };
+}

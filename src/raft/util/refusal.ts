@@ -1,0 +1,39 @@
+/** The error with which a user's command says no. */
+
+import { isError } from "../errors.ts";
+import { format } from "./check-options.ts";
+
+/**
+ * Refuses a command. Throw it in the command, and the call rejects with a copy.
+ *
+ * With `replicate`, throw it before any change, because earlier changes stay. Only the store undoes the earlier changes of a command.
+ *
+ * ```ts
+ * if (owners.has(seat)) throw new Refusal("SEAT_TAKEN", { owner: owners.get(seat) });
+ * ```
+ */
+export class Refusal extends Error {
+  override readonly name: string = "Refusal";
+  /** Your own code for the reason. It never begins with `RAFT_`. */
+  readonly code: string;
+  /** Details for the caller. They may contain the same values as a result. */
+  readonly fields: Readonly<Record<string, unknown>>;
+
+  /** Throws a `TypeError` if `code` is empty or begins with `RAFT_`. */
+  constructor(code: string, fields: Readonly<Record<string, unknown>> = {}) {
+    if (typeof code !== "string" || /^(?:RAFT_|$)/.test(code))
+      throw new TypeError(`a refusal needs a code without RAFT_, not ${format(code)}`);
+    super(`the command was refused: ${code}`);
+    this.code = code;
+    this.fields = fields;
+  }
+}
+
+/** Returns whether `error` is a `Refusal`, optionally with this code. Also recognizes those of another copy of the package. */
+export function isRefusal(error: unknown, code?: string): error is Refusal {
+  if (!isError(error) || !("fields" in error && "code" in error)) return false;
+  return (
+    (error.name === "Refusal" || error instanceof Refusal) &&
+    (code === undefined || error.code === code)
+  );
+}

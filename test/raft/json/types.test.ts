@@ -1,0 +1,135 @@
+/** The types of named commands. The compiler checks this file; the functions with calls never run. */
+
+import { expect, expectTypeOf, test } from "vitest";
+import { z } from "zod";
+import { RaftClient } from "../../../src/raft/client/index.ts";
+import { defineState, jsonCommand, jsonState, RaftNode } from "../../../src/raft/index.ts";
+import { memoryStorage, MemoryNetwork, replicate } from "../../../src/raft/index.ts";
+
+const v1 = defineState({
+  name: "till",
+  initial: { euros: 0 },
+  commands: {
+    sell: (state, euros: number) => void (state.euros += euros),
+    count: (state) => state.euros,
+    tag: {
+      input: z.object({ text: z.string().default("x"), more: z.json() }),
+      run: (_, { text }) => text,
+    },
+    old: () => true,
+  },
+});
+
+const v2 = defineState({
+  name: "till",
+  version: 2,
+  previous: v1,
+  initial: { cents: 0 },
+  upgrade: (old) => ({ cents: 100 * old.euros }),
+  commands: {
+    sell: {
+      input: z.int(),
+      run: (state, euros) => {
+        state.cents += 100 * euros;
+      },
+    },
+    count: (state) => state.cents / 100,
+    tag: {
+      input: z.object({ text: z.string().min(1).default("x"), more: z.json() }),
+      run: (_, { text }) => text,
+    },
+    parse: { input: z.string().transform(Number), run: (_, n, { index }) => [n + index] },
+  },
+  whileLeading: ({ cents }) => (cents > 0 ? ["sell", 1] : undefined),
+});
+
+test("each command of replicate has its own input and result", () => {
+  async function use() {
+    const till = await replicate({ ...v2, data: "folder" });
+    expectTypeOf(await till.propose("count")).toEqualTypeOf<number>();
+    expectTypeOf(await till.propose("tag", { more: null })).toEqualTypeOf<string>();
+    expectTypeOf(await till.propose("parse", "1", { timeoutMs: 1 })).toEqualTypeOf<number[]>();
+    expectTypeOf(await till.propose("old")).toEqualTypeOf<boolean>();
+    expectTypeOf(await till.read()).toEqualTypeOf<{ cents: number } | { euros: number }>();
+    // @ts-expect-error The caller passes the input of the schema, and not its output.
+    await till.propose("parse", 1);
+    // @ts-expect-error The input is missing.
+    await till.propose("sell");
+    // @ts-expect-error No version has this name.
+    await till.propose("cancel");
+
+    const inline = await replicate({
+      name: "till",
+      version: 2,
+      previous: v1,
+      initial: { cents: 0 },
+      upgrade: (old) => ({ cents: 100 * old.euros }),
+      commands: {
+        sell: (state, euros: number) => void (state.cents += 100 * euros),
+        sellCents: { input: z.int(), run: (state, cents) => (state.cents += cents) },
+      },
+      whileLeading: (state) => (state.cents > 0 ? ["sellCents", 1] : undefined),
+    });
+    expectTypeOf(await inline.propose("sellCents", 50)).toEqualTypeOf<number>();
+  }
+  expect(use).toBeDefined();
+});
+
+test("a remote client gets the types of each command, and a node checks its input", () => {
+  async function use() {
+    const client = RaftClient.connect<typeof v2>("127.0.0.1:1");
+    expectTypeOf((await client.propose(jsonCommand("count"))).result).toEqualTypeOf<number>();
+    expectTypeOf(
+      (await client.propose(jsonCommand("tag", { more: [1] }))).result,
+    ).toEqualTypeOf<string>();
+    expectTypeOf((await client.read()).answer).toEqualTypeOf<
+      { cents: number } | { euros: number }
+    >();
+    // @ts-expect-error The input has another type.
+    await client.propose(jsonCommand("sell", "1"));
+
+    const [storage, transport] = [memoryStorage(), new MemoryNetwork().transport()];
+    const node = await RaftNode.start({
+      id: "n1",
+      stateMachine: jsonState(v2),
+      storage,
+      transport,
+    });
+    await node.propose(jsonCommand("parse", "1"));
+    // @ts-expect-error No version has this name.
+    await node.propose(jsonCommand("cancel"));
+  }
+  expect(use).toBeDefined();
+});
+
+test("a name keeps the types of its input and its result", () => {
+  const next = { name: "till", version: 2, initial: { euros: 0 } };
+  const definitions = [
+    // @ts-expect-error The input has another type.
+    defineState({ ...next, previous: v1, commands: { sell: (_, __: string) => undefined } }),
+    // @ts-expect-error The result has another type.
+    defineState({ ...next, previous: v1, commands: { sell: (_, euros: number) => euros } }),
+    // @ts-expect-error The input has a new optional field.
+    defineState({
+      ...next,
+      previous: v1,
+      commands: {
+        tag: {
+          input: z.object({
+            text: z.string().default("x"),
+            more: z.json(),
+            coupon: z.string().optional(),
+          }),
+          run: (_, { text }) => text,
+        },
+      },
+    }),
+    // @ts-expect-error The command that is due has a wrong input.
+    defineState({
+      ...next,
+      commands: { sell: (_, __: number) => undefined },
+      whileLeading: () => ["sell", "1"],
+    }),
+  ];
+  expect(definitions).toHaveLength(4);
+});
