@@ -191,6 +191,7 @@ const status: Required<RemoteStatus> = {
   snapshotIndex: 30,
   members: [member],
   waitingFor: "a reason",
+  needsOperator: true,
   tolerance: 1,
   traffic: { writes: 1, writeMs: 2, reads: 3, readMs: 4 },
   disk: { usedBytes: 5, freeBytes: 6, reserveBytes: 8, roomBytes: -9 },

@@ -16,12 +16,12 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
  * declarations.
  */
 const PROGRAM = `
-import { decodeMessage, fileStorage, MemoryDisk, MemoryNetwork, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
+import { decodeMessage, fileStorage, jsonState, MemoryDisk, MemoryNetwork, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
 import type { OpenedStorage, StateMachine } from "quorate/raft";
 import { readBackup, readLog, verifyLog } from "quorate/admin";
-import { MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/raft-clients";
+import { jsonCommand, MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/raft-clients";
 import { Raft, defaultRaftOptions } from "quorate/core";
-import { connect, defineMachine, isRaftError, replicate, table } from "quorate";
+import { connect, defineMachine, defineState, isRaftError, replicate, table } from "quorate";
 import { kvStore } from "quorate/store-member";
 import { Metrics } from "quorate/integrations";
 import type { MonitoringEvents } from "quorate/integrations";
@@ -41,7 +41,13 @@ export const status = async () => (await start()).status();
 export const client = connect({ endpoints: ["a:1"], link: new TcpClientLink() });
 export const put = client.put("key", 1);
 export const count = async (): Promise<number> =>
-  (await replicate({ name: "n", initial: { n: 0 }, apply: (state, add: number) => (state.n += add) })).propose(1);
+  (await replicate({ name: "n", initial: { n: 0 }, commands: { add: (state, add: number) => (state.n += add) } })).propose("add", 1);
+export const till = defineState({ name: "till", initial: { n: 0 }, commands: { sell: (state, n: number) => (state.n += n) } });
+export const nextTill = defineState({ name: "till", version: 2, previous: till, initial: { n: 0 }, commands: { count: ({ n }) => n } });
+export const replica = replicate(nextTill);
+export const tillMachine = jsonState(nextTill);
+export const tillClient = RaftClient.connect<typeof nextTill>("a:1");
+export const sold = tillClient.propose(jsonCommand("sell", 1));
 export const issues = (error: unknown) => isRaftError(error, "RAFT_JOB_FAILED") && error.issues;
 // @ts-expect-error
 export const misspelled = (error: unknown) => isRaftError(error, "RAFT_JOB_FAILS");

@@ -196,8 +196,8 @@ describe("the code that a program loads", () => {
   test("a program with replicate loads nothing of the store", async () => {
     const { parts } = await loadedBy(`
       import { replicate } from "quorate/raft";
-      const list = await replicate({ name: "test", initial: [], apply: (all) => all.push(1), data: ${JSON.stringify(await temporaryFolder())} });
-      await list.propose(1);
+      const list = await replicate({ name: "test", initial: [], commands: { push: (all, n) => all.push(n) }, data: ${JSON.stringify(await temporaryFolder())} });
+      await list.propose("push", 1);
       await list.close();`);
 
     expect(parts).toEqual(["koffi", "native code", "library", "member"]);
@@ -206,8 +206,8 @@ describe("the code that a program loads", () => {
   test("the main import has replicate, which loads its member", async () => {
     const { parts } = await loadedBy(`
       import { replicate } from "quorate";
-      const list = await replicate({ name: "test", initial: [], apply: (all) => all.push(1), data: ${JSON.stringify(await temporaryFolder())} });
-      if ((await list.propose(1)) !== 1) process.exit(1);
+      const list = await replicate({ name: "test", initial: [], commands: { push: (all, n) => all.push(n) }, data: ${JSON.stringify(await temporaryFolder())} });
+      if ((await list.propose("push", 1)) !== 1) process.exit(1);
       await list.close();`);
 
     expect(parts).toEqual(["koffi", "native code", "library", "member", "store"]);

@@ -18,17 +18,17 @@ const counter = () =>
   jsonState({
     name: "test",
     initial: { total: 0 },
-    apply: (state, add: number) => (state.total += add),
+    commands: { add: (state, add: number) => (state.total += add) },
   });
 
-const commands = () => Array.from({ length: 20 }, (_, add) => jsonCommand(add));
+const commands = () => Array.from({ length: 20 }, (_, add) => jsonCommand("add", add));
 
 const simulateCounter = () =>
   simulate({
     runs: 1,
     seed: 4,
     machine: counter,
-    workload: async ({ propose }) => void (await propose(jsonCommand(1))),
+    workload: async ({ propose }) => void (await propose(jsonCommand("add", 1))),
     atEnd: () => undefined,
   });
 

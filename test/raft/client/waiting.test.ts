@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
-import { jsonCommand } from "../../../src/raft/json/definition.ts";
+import { jsonCommand } from "../../../src/raft/json/commands.ts";
 import { jsonState } from "../../../src/raft/json/json-state.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import { Notifier } from "../../../src/raft/interfaces/waiting.ts";
@@ -28,9 +28,11 @@ async function mailboxes() {
     const inner = jsonState({
       name: "unnamed",
       initial: NO_LETTERS,
-      apply: (letters, [user, text]: readonly [string, string]) => {
-        letters[user] = text;
-        own.notify(user);
+      commands: {
+        send(letters, [user, text]: readonly [string, string]) {
+          letters[user] = text;
+          own.notify(user);
+        },
       },
       query: (letters, user: string) => letters[user] ?? own.wait(user),
     });
@@ -77,7 +79,7 @@ function deafTo(frozen: ReadonlySet<string>, link: ClientLink): ClientLink {
   };
 }
 
-const letter = (user: string, text: string): Uint8Array => jsonCommand([user, text]);
+const letter = (user: string, text: string): Uint8Array => jsonCommand("send", [user, text]);
 const PATIENT = { timeoutMs: 600_000 };
 
 describe("a query of any state machine can wait", () => {

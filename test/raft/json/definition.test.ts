@@ -1,25 +1,39 @@
-/** The machine of `replicate`: its values, its reads, and changes of `initial`. */
+/** The machine of `replicate`: its values, its reads, and its commands. */
 
+import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
+import { jsonCommand, resultFrom } from "../../../src/raft/json/commands.ts";
 import { Coordinator } from "../../../src/raft/json/coordinator.ts";
-import { jsonCommand, resultFrom } from "../../../src/raft/json/definition.ts";
 import { Machine } from "../../../src/raft/json/machine.ts";
 import { fromText, toText } from "../../../src/raft/json/values.ts";
 import { Lines } from "../../store/embed/members.ts";
 import { ManualTimers } from "../../support/manual-clock.ts";
 
-function member<State extends object>(initial: State, apply: (state: State) => unknown = () => 0) {
+/** Returns a machine that has applied the first decision of its cluster. Its only command is `change`. */
+function member<State extends object>(initial: State, change: (state: State) => unknown = () => 0) {
   const logger = new Lines();
-  const machine = new Machine({ name: "test", initial, apply: (state) => apply(state as State) });
-  const coordinator = new Coordinator(machine);
-  coordinator.start({ logger, clock: new ManualTimers() });
+  const definition = { name: "test", initial, commands: { change: change as () => unknown } };
+  const machine = new Machine(definition);
+  const coordinator = new Coordinator(machine, definition);
+  coordinator.start({
+    id: "n1/a",
+    logger,
+    clock: new ManualTimers(),
+    scratch: undefined,
+    logAtStart: { index: 0, term: 0 },
+    savedIndex: () => 0,
+    leader: () => "n1/a",
+    roomBytes: () => undefined,
+    keepLog: async () => undefined,
+  });
+  let index = 0;
+  const run = (payload: Uint8Array = machine.parse("change", undefined)) =>
+    (machine.apply([{ index: (index += 1), term: 1, time: 0, payload }]) as [string])[0];
+  run(coordinator.decide({ term: 1, time: 0, formatVersion: 1 }, { all: [] } as never));
   return Object.assign(machine, {
     logger,
-    coordinator,
-    decide: () => coordinator.decide({ term: 1, time: 0, formatVersion: 1 }, { all: [] } as never),
-    run: (index: number, payload: Uint8Array = jsonCommand(1)) =>
-      (machine.apply([{ index, term: 1, time: 0, payload }]) as [string])[0],
+    run,
     read: (select?: (state: State) => unknown) => machine.query(select),
   });
 }
@@ -66,7 +80,7 @@ test("a snapshot keeps Infinity, Map, Set and Date, and an object that occurs tw
     member(initial, ({ byId, all }) => void all.add(byId.set(1, {}).get(1) ?? {})),
     member(initial),
   ];
-  first.run(1);
+  first.run();
 
   await second.restore(first.snapshot());
 
@@ -76,20 +90,19 @@ test("a snapshot keeps Infinity, Map, Set and Date, and an object that occurs tw
 
 test("an unfit value is refused with its path in initial and in a command", () => {
   expect(() => member({ list: [/a/] })).toThrow("initial.list[0] is an instance of RegExp");
-  expect(() => jsonCommand({ run: parseInt })).toThrow("command.run is a function");
+  expect(() => jsonCommand("a", { run: parseInt })).toThrow("input.run is a function");
 });
 
 test.each<[string, (state: object) => unknown]>([
   ["is an instance of RegExp", () => /a/],
   ["is a function", () => parseInt],
-])("a value in the state that %s is logged, and snapshots go on", async (text, make) => {
+])("a value in the state that %s is named, and ends a snapshot", async (text, make) => {
   const machine = member({ total: 1 }, (state) => void Object.assign(state, { odd: make(state) }));
 
-  machine.run(1);
+  machine.run();
 
-  expect(machine.logger.text).toMatch(new RegExp(`state.odd.* ${text}`));
-  await machine.restore(machine.snapshot());
-  expect(machine.read(({ total }) => total)).toBe(1);
+  await expect(machine.restore(machine.snapshot())).rejects.toThrow(`state.odd ${text}`);
+  expect(machine.read((state) => "odd" in state)).toBe(true);
 });
 
 const SHELF = {
@@ -105,48 +118,67 @@ test("a read that returns an iterator is told so", () => {
   );
 });
 
-test.each<(state: typeof SHELF) => unknown>([
-  ({ list }) => list.pop(),
-  ({ list }) => (list[0] = 7),
-  ({ map }) => map.clear(),
-  ({ map }) => Object.assign(map.get("a") ?? {}, { n: 2 }),
-  ({ map }) => map.forEach((row) => (row.n = 2)),
-  ({ set }) => [...set].map((row) => (row.n = 2)),
-  (state) => state.at.setTime(9) && Object.freeze(state),
-])("a read cannot change the state: %s", (select) => {
-  const machine = member(SHELF);
+const rowsOf = (length: number) => new Map(Array.from({ length }, (_, id) => [id, { id }]));
 
-  expect(() => machine.read(select)).toThrow("must not change the state");
+describe.each([2, 6000])("a state with %i rows", (size) => {
+  test("a selector that remembers its result by the root sees each change, and runs once for each", () => {
+    const machine = member(
+      { rows: rowsOf(size) },
+      ({ rows }) => void rows.set(rows.size, { id: 0 }),
+    );
+    const results = new Map<object, number>();
+    const selectTotal = (state: { rows: Map<number, object> }) =>
+      results.get(state) ?? results.set(state, state.rows.size).get(state);
 
-  expect(machine.read((state) => [state, state.map.size])).toEqual([SHELF, 1]);
+    const totals = [1, 2, 3].map(
+      () => (machine.run(), [1, 2].map(() => machine.read(selectTotal))),
+    );
+
+    expect(totals).toEqual([1, 2, 3].map((added) => [size + added, size + added]));
+    expect(results.size).toBe(3);
+  });
+
+  test("a read can pass the state to structuredClone and isDeepStrictEqual", () => {
+    const machine = member({ rows: rowsOf(size) });
+
+    expect(machine.read((state) => structuredClone(state).rows.size)).toBe(size);
+    expect(machine.read(({ rows }) => isDeepStrictEqual(rows, rowsOf(size)))).toBe(true);
+  });
 });
 
-test("old code, a replay and a restore agree on a new field once it is in the log", async () => {
-  const old = member({ total: 0 }, (state) => (state.total += 1));
-  const next = () => member({ calls: 0, total: 100 }, (state) => [state.calls++, state.total++]);
-  const [replayed, restored] = [next(), next()];
-  const first = old.decide();
-  for (const each of [old, replayed]) {
-    each.run(1, first);
-    each.run(2);
-  }
-  await restored.restore(old.snapshot());
-  expect(restored.coordinator.holdsCommands).toBe(true);
-  const all = [old, replayed, restored];
+test("a read gets a new root after a snapshot has replaced the state", async () => {
+  const [source, target] = [
+    member({ total: 0 }, (state) => (state.total = 5)),
+    member({ total: 0 }),
+  ];
+  source.run();
+  expect(target.read(({ total }) => total)).toBe(0);
 
-  const outdated = restored.decide();
-  for (const each of all) {
-    each.run(3);
-    each.run(4, outdated);
-  }
-  const current = restored.decide();
-  for (const each of all) each.run(5, current);
+  await target.restore(source.snapshot());
 
-  expect(all.map((each) => JSON.stringify(each.read()))).toEqual(
-    all.map(() => '{"total":2,"calls":1}'),
-  );
-  expect(restored.decide()).toBeUndefined();
-  expect(() => restored.checkCommand(current as Uint8Array)).toThrow("not JSON");
+  expect(target.read(({ total }) => total)).toBe(5);
+});
+
+test.each([{}, [], new Map()])("a root without fields is not copied for a read: %o", (initial) => {
+  let changed: object | undefined;
+  const machine = member<object>(initial, (state) => void (changed = state));
+
+  machine.run();
+
+  expect(machine.read((state) => state === changed)).toBe(true);
+});
+
+test("a very large result causes one warning, whose advice avoids it", () => {
+  const returning = member({ rows: rowsOf(10_000) }, (state) => state.rows.set(0, { id: 0 }));
+  const advised = member({ rows: rowsOf(10_000) }, (state) => void state.rows.set(0, { id: 0 }));
+  const small = member({ rows: rowsOf(100) }, (state) => state.rows.set(0, { id: 0 }));
+
+  for (const each of [returning, returning, advised, small]) each.run();
+
+  expect(
+    returning.logger.text.match(/the command change has returned \d+ kB.* void /g),
+  ).toHaveLength(1);
+  expect(advised.logger.text + small.logger.text).toBe("");
 });
 
 test.each<unknown>([
@@ -155,18 +187,17 @@ test.each<unknown>([
   { constructor: { name: { toString: 1 } } },
   new Date(5),
   new Map(),
-])("a row with the key __proto__ is logged, and the others survive, case %#", async (row) => {
-  const initial = { users: { ann: 1 } };
-  const machine = member(initial, ({ users }) => Reflect.set(users, "__proto__", row));
+])("a row with the key __proto__ is named, and ends a snapshot, case %#", async (row) => {
+  const machine = member({ users: { ann: 1 } }, ({ users }) =>
+    Reflect.set(users, "__proto__", row),
+  );
 
-  machine.run(1);
-  await machine.restore(machine.snapshot());
+  machine.run();
 
-  expect(machine.logger.text).toMatch(/state.users .*__proto__/);
-  expect(machine.read()).toEqual(initial);
+  await expect(machine.restore(machine.snapshot())).rejects.toThrow(/state.users .*__proto__/);
 });
 
-test("a getter is refused in initial, and never runs in the state", () => {
+test("a getter is refused in initial, and never runs in the state", async () => {
   const odd = {
     get mean(): number {
       throw new Error("no rows");
@@ -174,9 +205,9 @@ test("a getter is refused in initial, and never runs in the state", () => {
   };
   const machine = member({}, (state) => void Object.assign(state, { odd }));
 
-  machine.run(1);
+  machine.run();
 
-  expect(machine.logger.text).toContain("state.odd.mean is a function");
+  await expect(machine.restore(machine.snapshot())).rejects.toThrow("state.odd.mean is a function");
   expect(() => member(odd)).toThrow("initial.mean is a function");
 });
 
@@ -188,11 +219,11 @@ test("an array with as many holes as named fields comes back unchanged", () => {
 
 test.each([2 ** 32 - 1, -1])("a short command cannot claim an array of length %i", (length) => {
   const machine = member({});
-  const payload = Buffer.from(JSON.stringify({ $sparse: { length } }));
+  const line = `change\t${JSON.stringify({ $sparse: { length } })}`;
 
-  expect(() => machine.checkCommand(payload)).toThrow("not JSON");
-  expect(() => resultFrom(machine.run(1, payload))).toThrow("not JSON");
-  expect(() => jsonCommand({ list: Object.assign([], { 9: 1 }) })).toThrow("command.list has");
+  expect(() => machine.prepare(Buffer.from(`+${line}`))).toThrow("not a name with JSON");
+  expect(() => resultFrom(machine.run(Buffer.from(`\n${line}`)))).toThrow("not a name with JSON");
+  expect(() => jsonCommand("a", { list: Object.assign([], { 9: 1 }) })).toThrow("input.list has");
 });
 
 test.each<() => unknown>([
@@ -200,38 +231,28 @@ test.each<() => unknown>([
   ...[{ toString: 1 }, Object.assign(new Error("a"), { message: 404 })].map((thrown) => () => {
     throw thrown as Error;
   }),
-])("an unusual failure of apply fails only its call, case %#", (apply) => {
-  const result = member({}, apply).run(1);
+])("an unusual failure of a command fails only its call, case %#", (change) => {
+  const result = member({}, change).run();
 
   expect(() => resultFrom(result)).toThrow(expect.objectContaining({ code: "RAFT_APPLY_FAILED" }));
 });
 
-test("a new field that has outgrown a command is logged without its value, and the log says so", () => {
-  const machine = member({ text: "" }, (state) => void (state.text = "a".repeat(9_000_000)));
-  machine.run(1, member({}).decide());
-  machine.run(2);
-
-  machine.run(3, machine.decide());
-
-  expect([machine.decide(), machine.read(({ text }) => text.length)]).toEqual([undefined, 9e6]);
-  expect(machine.logger.text).toContain("cannot log the values of text");
-});
-
 test("a replay with a fix finds that the command has failed in the cluster", () => {
   const [buggy, fixed] = [member({}, () => JSON.parse("{")), member({})];
-  for (const each of [buggy, fixed]) each.run(7);
-  const decision = { type: "exceptions", after: 7, exceptions: buggy.header.exceptions };
+  for (const each of [buggy, fixed]) each.run();
+  const decision = { type: "exceptions", after: 2, exceptions: buggy.header.exceptions };
 
-  for (const each of [buggy, fixed]) each.run(8, Buffer.from(`=${JSON.stringify(decision)}`));
+  for (const each of [buggy, fixed]) each.run(Buffer.from(`=${JSON.stringify(decision)}`));
 
-  expect(buggy.doubt).toBeUndefined();
-  expect(fixed.doubt).toMatch(/command 7 has failed.*needs a new version/);
+  expect(buggy.cause).toBeUndefined();
+  expect(fixed.cause?.problem).toMatch(/command 2 has failed.*needs a new version/);
 });
 
-test("a state that apply has frozen takes the next command", () => {
+test("a state that a command has frozen takes the next command", () => {
   const machine = member({ users: 0 }, (state) => ((state.users += 1), Object.freeze(state)));
 
-  for (const index of [1, 2]) machine.run(index);
+  machine.run();
+  machine.run();
 
   expect(machine.read()).toEqual({ users: 2 });
 });

@@ -1,20 +1,18 @@
-/** The values of a definition: in commands, snapshots, comparisons and reads. */
+/** The values of a definition: in commands, snapshots and comparisons. */
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
 import { HeldState } from "../../../src/raft/json/held-state.ts";
-import { copyOf, fromText, toText, type DeepReadonly } from "../../../src/raft/json/values.ts";
-import { Lines } from "../../store/embed/members.ts";
+import { copyOf, fromText, toText } from "../../../src/raft/json/values.ts";
 
 /** Each step seems to take long, so it gets a turn of its own. */
 function held(value: object) {
   let now = 0;
   const clock = Object.assign(Object.create(systemClock) as Clock, { now: () => (now += 10) });
   const load = { graceMs: 0, isHolding: false, isStopped: false };
-  const [state, logger] = [new HeldState(value), new Lines()];
-  Object.assign(state, { host: { clock, logger, load } });
-  return { state, logger, load };
+  const state = Object.assign(new HeldState(value), { host: { clock, load } });
+  return { state, load };
 }
 
 async function restored<State extends object>(value: State): Promise<State> {
@@ -23,9 +21,9 @@ async function restored<State extends object>(value: State): Promise<State> {
   return state.value as State;
 }
 
-async function recordsOf(value: object, ...omit: string[]): Promise<string[]> {
+async function recordsOf(value: object): Promise<string[]> {
   const all: string[] = [];
-  for await (const page of new HeldState(value).records(new Set(omit), []))
+  for await (const page of new HeldState(value).records([]))
     all.push(...page.map((record) => record.join(" ")));
   return all;
 }
@@ -103,7 +101,7 @@ test("a snapshot keeps what is frozen or sealed, also a Map as immer freezes it"
   expect([copy.list, copy.list[0], copy.row].map(Object.isFrozen)).toEqual([true, false, false]);
   expect(Object.isSealed(copy.row)).toBe(true);
   expect(() => copy.map.clear()).toThrow("frozen");
-  expect((new HeldState(copy).view as typeof copy).map.get(1)).toBe(2);
+  expect(copy.map.get(1)).toBe(2);
 });
 
 const draft = Proxy.revocable({}, {});
@@ -117,21 +115,21 @@ test.each<[string, () => unknown]>([
   [" is a Map with the field a", () => Object.assign(new Map(), { a: 1 })],
   [" is an instance of Float64Array", () => new Float64Array(1)],
   [" is a Proxy", () => draft.proxy],
-])("the log says that state.odd%s, and snapshots go on", async (text, make) => {
+])("a check finds that state.odd%s, and a snapshot fails", async (text, make) => {
   const value = { odd: make(), total: 1 };
-  const { state, logger } = held(value);
+  const { state } = held(value);
 
   state.onApplied(1);
 
   expect(state.unfit).toContain(`state.odd${text}`);
-  expect(logger.text).toContain(state.unfit);
-  expect((await restored(value)).total).toBe(1);
+  await expect(restored(value)).rejects.toThrow(`state.odd${text}`);
   expect(() => toText("initial", value)).toThrow(TypeError);
 });
 
 test.each([
   ['{"state":{},"logged":[]}', "RAFT_FORMAT_VERSION"],
-  ['["state 2",0]\n[[],"a",1]\n', "RAFT_CORRUPT"],
+  ['["state 2",0]\n[[],"a",1,[-1]]\n', "RAFT_FORMAT_VERSION"],
+  ['["state 3",0]\n[[],"a",1]\n', "RAFT_CORRUPT"],
 ])("the snapshot %j is refused with %s", async (text, code) => {
   const { state } = held({ kept: 1 });
 
@@ -152,7 +150,7 @@ test("commands wait for the walk, but not for the consumer of a snapshot", async
 
 test("a stop ends a comparison", async () => {
   const { state, load } = held(rows(5000));
-  const page = state.records(new Set(), []).next();
+  const page = state.records([]).next();
 
   load.isStopped = true;
 
@@ -160,28 +158,14 @@ test("a stop ends a comparison", async () => {
   expect(state.busy).toBeUndefined();
 });
 
-test("records name the row, and ignore sharing, omitted fields and the order of fields", async () => {
+test("records name the row, and ignore sharing and the order of fields", async () => {
   const list = rows(100);
   const before = await recordsOf({ a: list, b: list });
 
-  const after = await recordsOf({ b: rows(100).with(7, { id: 0 }), c: 1, a: rows(100) }, "c");
+  const after = await recordsOf({ b: rows(100).with(7, { id: 0 }), a: rows(100) });
 
   expect(after.filter((each) => !before.includes(each))).toEqual([
     expect.stringContaining("state/b[7] "),
   ]);
   expect(await recordsOf(new Set([1, 2]))).not.toEqual(await recordsOf(new Set([2, 1])));
-});
-
-test("a read is guarded until one command makes the state large", () => {
-  const value = { list: rows(2) };
-  const { state } = held(value);
-  const { list } = state.view as DeepReadonly<typeof value>;
-  // @ts-expect-error -- A read-only array has no `sort`.
-  const sort = list.sort as () => void;
-  expect(() => sort.call(list)).toThrow("must not change the state");
-
-  value.list = rows(2000);
-  state.onApplied(1);
-
-  expect(state.view).toBe(value);
 });

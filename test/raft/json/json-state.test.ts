@@ -1,7 +1,8 @@
 /** `jsonState`: a state machine for plain JSON. */
 
 import { describe, expect, test } from "vitest";
-import { jsonCommand } from "../../../src/raft/json/definition.ts";
+import { z } from "zod";
+import { jsonCommand } from "../../../src/raft/json/commands.ts";
 import { jsonState } from "../../../src/raft/json/json-state.ts";
 import type {
   AppliedCommand,
@@ -29,11 +30,11 @@ interface Addition {
 
 const INITIAL: Totals = { start: 1 };
 
-function totals(): StateMachine<number | undefined, void, Totals> {
+function totals(): StateMachine<number, void, Totals> {
   return jsonState({
     name: "unnamed",
     initial: INITIAL,
-    apply: (state, { name, by }: Addition) => (state[name] = (state[name] ?? 0) + by),
+    commands: { add: (state, { name, by }: Addition) => (state[name] = (state[name] ?? 0) + by) },
   });
 }
 
@@ -45,7 +46,9 @@ describe("a jsonState", () => {
   const cases = quickConformance({
     create: totals,
     commands: (seed) =>
-      Array.from({ length: 30 }, (_, n) => jsonCommand({ name: `key ${(seed + n) % 7}`, by: n })),
+      Array.from({ length: 30 }, (_, n) =>
+        jsonCommand("add", { name: `key ${(seed + n) % 7}`, by: n }),
+      ),
     queries: () => [undefined],
   });
   test.each(cases.map(({ name, run }) => [name, run] as const))("%s", async (_, run) => {
@@ -56,8 +59,8 @@ describe("a jsonState", () => {
 test("a command that is not JSON is rejected and changes nothing", async () => {
   const machine = totals();
   const results = machine.apply([
-    entry(1, Buffer.from("{")),
-    entry(2, jsonCommand({ name: "a", by: 2 })),
+    entry(1, Buffer.from("\nadd\t{")),
+    entry(2, jsonCommand("add", { name: "a", by: 2 })),
   ]);
   expect(results).toEqual([expect.stringContaining("RAFT_INVALID_COMMAND"), "2"]);
   expect(machine.query()).toEqual({ start: 1, a: 2 });
@@ -65,7 +68,7 @@ test("a command that is not JSON is rejected and changes nothing", async () => {
 
 test("machines share neither the initial state nor the answers to queries", async () => {
   const [one, other] = [totals(), totals()];
-  await one.apply([entry(1, jsonCommand({ name: "start", by: 1 }))]);
+  await one.apply([entry(1, jsonCommand("add", { name: "start", by: 1 }))]);
   Object.assign(await one.query(), { start: 100 });
   expect([await one.query(), await other.query(), INITIAL]).toEqual([
     { start: 2 },
@@ -79,17 +82,21 @@ test("a command without a JSON form is rejected when it is created", () => {
   const cycle: unknown[] = [];
   cycle.push(cycle);
   for (const command of [Symbol("a"), { run: parseInt }, cycle])
-    expect(() => jsonCommand(command)).toThrow(expect.objectContaining(error));
+    expect(() => jsonCommand("add", command)).toThrow(expect.objectContaining(error));
 });
 
-async function startCounter(check?: (command: unknown) => boolean, whileLeading?: LeaderTask) {
+async function startCounter(whileLeading?: LeaderTask) {
   const machine = jsonState({
     name: "unnamed",
     initial: { total: 0 },
-    check,
-    apply(state, { add }: { add: number }) {
-      if (add < 0) throw new Refusal("NEGATIVE", { at: new Date(5) });
-      return (state.total += add);
+    commands: {
+      add: {
+        input: z.number().default(7),
+        run(state, add) {
+          if (add < 0) throw new Refusal("NEGATIVE", { at: new Date(5) });
+          return (state.total += add);
+        },
+      },
     },
   });
   const clock = new ManualClock();
@@ -114,52 +121,49 @@ async function startCounter(check?: (command: unknown) => boolean, whileLeading?
 
 const REJECTED = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
 
-test("the command null and bytes that are not JSON are rejected, and the member continues", async () => {
+test("an invalid name and bytes that are no command are rejected, and the member continues", async () => {
   const { clock, node, client, close } = await startCounter();
   const calls = [
-    // @ts-expect-error The wrong type.
-    node.propose(jsonCommand(null)),
-    // @ts-expect-error The wrong type.
-    client.propose(jsonCommand(null)),
+    // @ts-expect-error Not a result of jsonCommand.
+    node.propose(Buffer.from("+add\t{")),
+    // @ts-expect-error Not a result of jsonCommand.
+    client.propose(Buffer.from("+\u0000")),
     // @ts-expect-error Not a result of jsonCommand.
     client.propose(Buffer.from("{")),
   ];
   const ends = await clock.settle(Promise.allSettled(calls));
   expect(ends).toMatchObject(calls.map(() => ({ reason: REJECTED })));
-  expect((await clock.settle(client.propose(jsonCommand({ add: 2 })))).result).toBe(2);
+  expect((await clock.settle(client.propose(jsonCommand("add", 2)))).result).toBe(2);
   await close();
 });
 
-test("a command is rejected if the option check returns false or throws", async () => {
-  const { clock, node, client, close } = await startCounter(
-    (command) => typeof (command as { add: unknown }).add === "number",
-  );
+test("a node and a client are told which part of an input does not fit its schema", async () => {
+  const { clock, node, client, close } = await startCounter();
   const calls = [
-    // @ts-expect-error The wrong type of a field.
-    node.propose(jsonCommand({ add: "1" })),
-    // @ts-expect-error A misspelled field.
-    client.propose(jsonCommand({ ad: 1 })),
-    client.propose(jsonCommand(JSON.parse("null"))),
+    // @ts-expect-error The wrong type.
+    node.propose(jsonCommand("add", "1")),
+    client.propose(jsonCommand("add", NaN)),
   ];
-  const ends = await clock.settle(Promise.allSettled(calls));
-  expect(ends).toMatchObject(calls.map(() => ({ reason: REJECTED })));
-  expect(ends[1]).toMatchObject({ reason: { message: expect.stringContaining('{"ad":1}') } });
-  expect((await clock.settle(node.propose(jsonCommand({ add: 2 })))).result).toBe(2);
+  expect(await clock.settle(Promise.allSettled(calls))).toMatchObject([
+    { reason: { ...REJECTED, issues: [{ path: [], message: expect.stringContaining("string") }] } },
+    { reason: { ...REJECTED, message: expect.stringMatching(/the input of add .*NaN/) } },
+  ]);
+  expect((await clock.settle(node.propose(jsonCommand("add", 2)))).result).toBe(2);
   await close();
 });
 
-test("after apply has thrown, the node goes on, and a corrected version continues with all data", async () => {
+test("after a command has thrown, the node goes on, and a corrected version continues with all data", async () => {
   const cluster = Cluster.prepare<unknown, undefined, unknown>({ size: 1 });
   const { clock } = cluster;
-  const start = async (apply: (list: number[], command: { items?: number[] }) => number) => {
-    const stateMachine = jsonState({ name: "unnamed", initial: [0], apply });
+  const start = async (push: (list: number[], command: { items?: number[] }) => number) => {
+    const stateMachine = jsonState({ name: "unnamed", initial: [0], commands: { push } });
     const { node } = await cluster.boot("n1", undefined, { stateMachine });
     await clock.settle(node.waitForLeader());
     return node;
   };
   const wrong = await start((list, { items }) => list.push(...(items as number[])));
-  await clock.settle(wrong.propose(jsonCommand({ items: [1] })));
-  await expect(clock.settle(wrong.propose(jsonCommand({})))).rejects.toMatchObject({
+  await clock.settle(wrong.propose(jsonCommand("push", { items: [1] })));
+  await expect(clock.settle(wrong.propose(jsonCommand("push", {})))).rejects.toMatchObject({
     code: "RAFT_APPLY_FAILED",
     outcome: "unknown",
   });
@@ -168,7 +172,7 @@ test("after apply has thrown, the node goes on, and a corrected version continue
 
   const right = await start((list, { items = [] }) => list.push(...items));
 
-  expect((await clock.settle(right.propose(jsonCommand({ items: [2] })))).result).toBe(3);
+  expect((await clock.settle(right.propose(jsonCommand("push", { items: [2] })))).result).toBe(3);
   await clock.settle(right.stop());
 });
 
@@ -176,15 +180,17 @@ test("later commands change neither a result nor an answer that is a part of the
   const machine = jsonState({
     name: "unnamed",
     initial: { desk: { last: 0 } },
-    apply({ desk }) {
-      desk.last += 1;
-      return desk;
+    commands: {
+      next({ desk }) {
+        desk.last += 1;
+        return desk;
+      },
     },
     query: ({ desk }) => ({ desk }),
   });
   const answer = machine.query();
 
-  const results = machine.apply([1, 2].map((index) => entry(index, jsonCommand({}))));
+  const results = machine.apply([1, 2].map((index) => entry(index, jsonCommand("next"))));
 
   expect([answer, results]).toEqual([{ desk: { last: 0 } }, ['{"last":1}', '{"last":2}']]);
 });
@@ -192,24 +198,24 @@ test("later commands change neither a result nor an answer that is a part of the
 test("a wait is returned as it is", () => {
   const wait = new Notifier().wait("a");
 
-  expect(
-    jsonState({ name: "unnamed", initial: {}, apply: () => 0, query: () => wait }).query(),
-  ).toBe(wait);
+  expect(jsonState({ name: "unnamed", initial: {}, commands: {}, query: () => wait }).query()).toBe(
+    wait,
+  );
 });
 
 test("a refusal reaches the callers of a node and of a client, as with replicate", async () => {
   const { clock, node, client, close } = await startCounter();
 
-  const calls = [node, client].map((each) => each.propose(jsonCommand({ add: -1 })));
+  const calls = [node, client].map((each) => each.propose(jsonCommand("add", -1)));
 
   const reason = { name: "Refusal", code: "NEGATIVE", fields: { at: new Date(5) } };
   expect(await clock.settle(Promise.allSettled(calls))).toMatchObject([{ reason }, { reason }]);
   await close();
 });
 
-test("a machine in withClients gets the commands of whileLeading", async () => {
-  const due = [jsonCommand({ add: 7 })];
-  const { clock, node, close } = await startCounter(undefined, () => due.pop());
+test("a machine in withClients gets the commands of whileLeading, and parses them", async () => {
+  const due = [jsonCommand("add")];
+  const { clock, node, close } = await startCounter(() => due.pop());
 
   await clock.advance(200);
 

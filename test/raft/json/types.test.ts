@@ -109,9 +109,9 @@ test("a name keeps the types of its input and its result", () => {
     defineState({ ...next, previous: v1, commands: { sell: (_, __: string) => undefined } }),
     // @ts-expect-error The result has another type.
     defineState({ ...next, previous: v1, commands: { sell: (_, euros: number) => euros } }),
-    // @ts-expect-error The input has a new optional field.
     defineState({
       ...next,
+      // @ts-expect-error The input has a new optional field.
       previous: v1,
       commands: {
         tag: {
@@ -124,10 +124,10 @@ test("a name keeps the types of its input and its result", () => {
         },
       },
     }),
-    // @ts-expect-error The command that is due has a wrong input.
     defineState({
       ...next,
       commands: { sell: (_, __: number) => undefined },
+      // @ts-expect-error The command that is due has a wrong input.
       whileLeading: () => ["sell", "1"],
     }),
   ];

@@ -1,30 +1,36 @@
 /** The calls of a definition: batches, watches, local reads and `whileLeading`. */
 
 import { expect, test } from "vitest";
-import { Refusal, type CommandInfo, type Definition } from "../../../src/raft/index.ts";
+import { z } from "zod";
+import { defineState, Refusal, type CommandInfo } from "../../../src/raft/index.ts";
 import { membersOf } from "./members.ts";
 
 type Total = { total: number };
+const add = (state: Total, amount: number) => (state.total += amount);
 const counter = {
   name: "counter",
   initial: { total: 0 },
-  apply: (state: Total, add: number) => (state.total += add),
+  commands: { add },
 };
 
-test("commands that share an entry keep their own check, refusal, signal and index", async () => {
+test("commands that share an entry keep their own schema, refusal, signal and index", async () => {
   const definition = {
     ...counter,
-    check: (command: string) => command !== "bad",
-    apply(_: Total, command: string, { index }: CommandInfo) {
-      if (command === "no") throw new Refusal("NO");
-      return index;
+    commands: {
+      say: {
+        input: z.string().refine((text) => text !== "bad"),
+        run(_: Total, text: string, { index }: CommandInfo) {
+          if (text === "no") throw new Refusal("NO");
+          return index;
+        },
+      },
     },
   };
   const { at, settle, propose, deploy } = await membersOf(definition);
-  const first = (await propose(1, "a")) as number;
+  const first = (await propose(1, "say", "a")) as number;
   const aborting = new AbortController();
   const calls = ["a\nb", "bad", "no", "gone", "2:a"].map((each) =>
-    at(1).propose(each, each === "gone" ? { signal: aborting.signal } : {}),
+    at(1).propose("say", each, each === "gone" ? { signal: aborting.signal } : {}),
   );
 
   aborting.abort();
@@ -37,25 +43,31 @@ test("commands that share an entry keep their own check, refusal, signal and ind
     { value: first + 3 },
   ]);
   expect(at(1).node.status().lastApplied).toBe(first + 1);
-  const indexes = await settle(Promise.all(Array.from({ length: 50 }, () => at(1).propose("a"))));
+  const indexes = await settle(
+    Promise.all(Array.from({ length: 50 }, () => at(1).propose("say", "a"))),
+  );
   await deploy(definition, 1);
-  expect(await propose(1, "a")).toBeGreaterThan(indexes.at(-1) as number);
+  expect(await propose(1, "say", "a")).toBeGreaterThan(indexes.at(-1) as number);
 });
 
-test("a leader with a stricter check refuses only the bad command of a batch", async () => {
-  const { at, settle } = await membersOf({ ...counter, check: (add: number) => add > 0 }, counter);
+test("the member that receives a call parses it, so a leader with a stricter schema takes the calls of others", async () => {
+  const strict = { ...counter, commands: { add: { input: z.int().positive(), run: add } } };
+  const { at, settle } = await membersOf(strict, counter);
 
-  const ends = await settle(Promise.allSettled([1, -1, 2].map((add) => at(2).propose(add))));
+  const ends = await settle(Promise.allSettled([1, 2].map((n) => at(n).propose("add", -1))));
 
-  expect(ends).toMatchObject([{ value: 1 }, { reason: { outcome: "rejected" } }, { value: 3 }]);
+  expect(ends).toMatchObject([{ reason: { outcome: "rejected" } }, { value: -1 }]);
 });
 
 test("the results of a batch may exceed the limit of a response @slow", async () => {
-  const texts = { ...counter, apply: (_: Total, n: number) => "€".repeat(900_000 + n) };
+  const texts = {
+    ...counter,
+    commands: { text: (_: Total, n: number) => "€".repeat(900_000 + n) },
+  };
   const { at, settle } = await membersOf(texts, texts);
   const numbers = [0, 1, 2, 3, 4, 5];
 
-  const results = await settle(Promise.all(numbers.map((n) => at(2).propose(n))));
+  const results = await settle(Promise.all(numbers.map((n) => at(2).propose("text", n))));
 
   expect(results.map((text) => (text as string).length - 900_000)).toEqual(numbers);
 });
@@ -63,7 +75,7 @@ test("the results of a batch may exceed the limit of a response @slow", async ()
 test("a local read waits for the acknowledged commands of its own process", async () => {
   const { at, settle, propose, network, clock } = await membersOf(counter, counter, counter);
   network.cut("n1", "n3");
-  await propose(3, 5);
+  await propose(3, "add", 5);
 
   const reading = at(3).read(undefined, { consistency: "local" });
   await clock.advance(10);
@@ -74,21 +86,21 @@ test("a local read waits for the acknowledged commands of its own process", asyn
 
 test("a watch yields the present value and each new one, and a slow consumer gets the last", async () => {
   const { at, settle, propose, clock } = await membersOf<Total>(counter, counter);
-  await propose(1, 1);
+  await propose(1, "add", 1);
   const totals = at(2).watch(({ total }) => [total]);
   expect((await settle(totals.next())).value).toEqual([1]);
 
   const waiting = totals.next();
-  for (const add of [0, 1, 1, 1]) await propose(1, add).then(() => clock.advance(100));
+  for (const n of [0, 1, 1, 1]) await propose(1, "add", n).then(() => clock.advance(100));
 
   expect([(await waiting).value, (await settle(totals.next())).value]).toEqual([[2], [4]]);
 });
 
 test("a watch sees a state that has come as a snapshot @slow", async () => {
-  const wrong = { ...counter, apply: () => 0 };
+  const wrong = { ...counter, commands: { add: () => 0 } };
   const { at, settle, propose } = await membersOf<Total>(counter, counter, wrong);
   const totals = at(3).watch(({ total }) => total);
-  await propose(1, 5);
+  await propose(1, "add", 5);
   await settle(totals.next());
   const waiting = totals.next();
 
@@ -124,7 +136,7 @@ test("a slow select runs less often under load, and its exception ends the watch
     .then(() => watching.next())
     .catch((error: unknown) => error);
 
-  for (let n = 0; n < 200; n += 1) await propose(1, 1).then(() => clock.advance(1));
+  for (let n = 0; n < 200; n += 1) await propose(1, "add", 1).then(() => clock.advance(1));
 
   expect(await clock.settle(ended)).toMatchObject({ code: "RAFT_QUERY_FAILED" });
   expect(runs).toBeLessThan(8);
@@ -132,17 +144,18 @@ test("a slow select runs less often under load, and its exception ends the watch
 
 test("whileLeading lets entries expire, also under the next leader and after an exception @slow", async () => {
   let calls = 0;
-  const hold: Definition<{ until: number }, "hold" | "expire", void> = {
+  const hold = defineState({
     name: "hold",
     initial: { until: Infinity },
-    check: (command) => command === "hold",
-    apply: (state, command, { time }) =>
-      void (state.until = command === "hold" ? time + 1000 : Infinity),
+    commands: {
+      hold: (state, _, { time }) => void (state.until = time + 1000),
+      expire: (state) => void (state.until = Infinity),
+    },
     whileLeading({ until }, { time }) {
       if ((calls += 1) === 1) throw new Error("once");
-      return time >= until ? "expire" : undefined;
+      return time >= until ? ["expire"] : undefined;
     },
-  };
+  });
   const { propose, read, clock, lead, at } = await membersOf(hold, hold);
   await propose(1, "hold");
   await lead(2);
@@ -152,4 +165,23 @@ test("whileLeading lets entries expire, also under the next leader and after an 
 
   expect(await read(1)).toEqual({ until: Infinity });
   expect(at(1).logger.text + at(2).logger.text).toContain("whileLeading has failed: once");
+});
+
+test("the command of whileLeading is parsed once, and an invalid one is logged and has no effect @slow", async () => {
+  const due = [["add", 5], ["cancel"], "add", false, null, ["add", "5"]];
+  const commands = { add: { input: z.string().transform(Number), run: add } };
+  const { read, clock, at } = await membersOf({
+    ...counter,
+    commands,
+    whileLeading: () => due.shift(),
+  });
+
+  await clock.advance(1000);
+
+  expect(await read(1)).toEqual({ total: 5 });
+  expect(at(1).logger.text.match(/(?<=whileLeading has failed: ).*/g)).toEqual([
+    expect.stringContaining("the input of add does not fit its schema"),
+    'version 1 is in force, and has no command "cancel"',
+    expect.stringContaining("it must return [name, input]"),
+  ]);
 });

@@ -6,9 +6,11 @@ import { replicate } from "quorate/raft";
 const v1 = {
   name: "bank",
   initial: { rows: new Map(), paid: new Map() },
-  apply({ rows, paid }, { fill = 0, id }) {
-    for (let n = 0; n < fill; n += 1) rows.set(`a${rows.size}`, { owner: "ann", euros: 1 });
-    if (id !== undefined) paid.set(id, (paid.get(id) ?? 0) + 1);
+  commands: {
+    fill({ rows }, count) {
+      for (let n = 0; n < count; n += 1) rows.set(`a${rows.size}`, { owner: "ann", euros: 1 });
+    },
+    pay: ({ paid }, id) => void paid.set(id, (paid.get(id) ?? 0) + 1),
   },
 };
 const upgrade = ({ rows }) => rows.forEach((row) => (row.cents = 100 * row.euros));
@@ -18,7 +20,7 @@ const bank = await replicate({ ...definition, ...JSON.parse(process.argv[3]), ti
 const requests = {
   ready: () => bank.ready(),
   leads: () => bank.node.isLeader,
-  fill: (fill) => bank.propose({ fill }),
+  fill: (count) => bank.propose("fill", count),
   close: () => bank.close(),
   verify: async () => (await bank.node.verify()).members.map(({ result }) => result),
   replace: (member) => bank.node.changeMembers({ remove: [member.id], add: [member] }),
@@ -35,7 +37,7 @@ process.send({ answer: "started" });
 
 for (let n = 0; ; n += 10) {
   const ids = Array.from({ length: 10 }, (_, at) => `${process.pid}/${n + at}`);
-  const ends = await Promise.allSettled(ids.map((id) => bank.propose({ id })));
+  const ends = await Promise.allSettled(ids.map((id) => bank.propose("pay", id)));
   process.send({ paid: ids.filter((_, at) => ends[at].status === "fulfilled") });
   await sleep(20);
 }

@@ -1,6 +1,7 @@
 /** `replicate`, with real folders and sockets, and with a storage and a transport in memory. */
 
 import { expect, expectTypeOf, onTestFinished, test } from "vitest";
+import { z } from "zod";
 import { jsonCommand, MemoryNetwork, memoryStorage, replicate } from "../../../src/raft/index.ts";
 import type { RaftNode, ReplicateOptions } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
@@ -10,18 +11,17 @@ import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
 
 const QUIET = { logger: silentLogger, timeoutMs: PATIENCE_MS };
 
-async function start(
-  options: ReplicateOptions,
-  initial: { total: number; more?: number } = { total: 0 },
-) {
+async function start(options: ReplicateOptions, initial = { total: 0 }) {
   const counter = await replicate({
     ...QUIET,
     name: "test",
     ...options,
     initial,
-    apply(state, add: number) {
-      if (add < 0) throw new Error("only upwards");
-      return (state.total += add);
+    commands: {
+      add(state, add: number) {
+        if (add < 0) throw new Error("only upwards");
+        return (state.total += add);
+      },
     },
   });
   onTestFinished(() => counter.close({ timeoutMs: 1 }));
@@ -41,21 +41,21 @@ async function statusOf({ handler }: Awaited<ReturnType<typeof start>>, path: st
   return (await handler.fetch(new Request(`http://localhost${path}`))).status;
 }
 
-test("a cluster of one keeps its data after an exception in apply and a change of initial @slow", async () => {
+test("a cluster of one keeps its data after an exception in a command and a change of initial @slow", async () => {
   const data = await temporaryFolder();
   const first = await start({ data });
-  await expect(first.propose(-1)).rejects.toMatchObject({
+  await expect(first.propose("add", -1)).rejects.toMatchObject({
     code: "RAFT_APPLY_FAILED",
     message: "only upwards",
   });
-  expectTypeOf(await first.propose(5)).toEqualTypeOf<number>();
+  expectTypeOf(await first.propose("add", 5)).toEqualTypeOf<number>();
   await expect(start({ data })).rejects.toMatchObject({ code: "RAFT_DATA_IN_USE" });
   await first.close();
 
-  const second = await start({ data }, { total: 100, more: Infinity });
+  const second = await start({ data }, { total: 100 });
 
-  expect(await second.propose(5)).toBe(10);
-  expect(await second.read()).toEqual({ total: 10, more: Infinity });
+  expect(await second.propose("add", 5)).toBe(10);
+  expect(await second.read()).toEqual({ total: 10 });
   expect([await statusOf(first, "/readyz"), await statusOf(second, "/readyz")]).toEqual([503, 200]);
   await expect(first.read()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
 });
@@ -63,7 +63,7 @@ test("a cluster of one keeps its data after an exception in apply and a change o
 test("a cluster of one grows to three with its data, and goes on after a close @slow", async () => {
   const { optionsOf, addressOf } = await threeMembers();
   const alone = await start({ data: optionsOf(1).data });
-  await alone.propose(5);
+  await alone.propose("add", 5);
   await alone.close();
   await expect(start(optionsOf(1))).rejects.toThrow("only itself in peers");
 
@@ -72,9 +72,9 @@ test("a cluster of one grows to three with its data, and goes on after a close @
   await n1.ready();
   await n1.node.changeMembers({ add: [2, 3].map((n) => ({ id: `n${n}`, address: addressOf(n) })) });
 
-  expect(await n2.propose(1)).toBe(6);
+  expect(await n2.propose("add", 1)).toBe(6);
   await n1.close();
-  expect([await n3.propose(1), await n2.propose(1)]).toEqual([7, 8]);
+  expect([await n3.propose("add", 1), await n2.propose("add", 1)]).toEqual([7, 8]);
   expect(await (await start(optionsOf(1))).read(({ total }) => total)).toBe(8);
 });
 
@@ -84,14 +84,14 @@ test("instances with discover take commands after their founding @slow", async (
   const all = await Promise.all(
     [1, 2, 3].map((n) => start({ discover, address: addressOf(n), data: optionsOf(n).data })),
   );
-  const calls = all.map(({ propose }) => propose(1));
+  const calls = all.map(({ propose }) => propose("add", 1));
 
   await all[0]?.node.found();
 
   expect(new Set(await Promise.all(calls))).toEqual(new Set([1, 2, 3]));
 });
 
-test("a command whose answer is lost takes effect once, also on a follower with a new field @slow", async () => {
+test("a command whose answer is lost takes effect once, also on a follower @slow", async () => {
   const network = new MemoryNetwork();
   const own = inMemory(network, "n3");
   const relay = own.transport.relay.bind(own.transport);
@@ -106,15 +106,15 @@ test("a command whose answer is lost takes effect once, also on a follower with 
     return relay(client, name, { onFrame, onClose: (error) => handler.onClose(error) }, signal);
   };
   const others = await Promise.all(["n1", "n2"].map((id) => start(inMemory(network, id))));
-  const n3 = await start({ ...own, electionTimeoutMs: 5000 }, { total: 0, more: 1 });
-  await n3.propose(1);
+  const n3 = await start({ ...own, electionTimeoutMs: 5000 });
+  await n3.propose("add", 1);
   await n3.ready();
 
   losesAt = n3.node.status().lastApplied + 1;
-  const result = await n3.propose(1);
+  const result = await n3.propose("add", 1);
 
   expect([result, await n3.read(({ total }) => total), losesAt]).toEqual([2, 2, Infinity]);
-  await expect((n3.node as RaftNode).propose(jsonCommand(1))).rejects.toMatchObject({
+  await expect((n3.node as RaftNode).propose(jsonCommand("add", 1))).rejects.toMatchObject({
     code: "RAFT_NOT_LEADER",
     message: expect.stringContaining("replicate()"),
   });
@@ -148,27 +148,36 @@ test("a member without a cluster is alive, and its calls say what it waits for",
 test("a member whose disk fails ends its calls and fails its health check", async () => {
   const storage = memoryStorage();
   const counter = await start({ storage });
-  await counter.propose(1);
+  await counter.propose("add", 1);
   const stopped = new Promise((resolve) => counter.node.once("stopped", resolve));
 
   storage.write = () => Promise.reject(new Error("broken disk"));
 
-  await expect(counter.propose(1)).rejects.toMatchObject({ outcome: "unknown" });
+  await expect(counter.propose("add", 1)).rejects.toMatchObject({ outcome: "unknown" });
   await stopped;
-  await expect(counter.propose(1)).rejects.toThrow("broken disk");
+  await expect(counter.propose("add", 1)).rejects.toThrow("broken disk");
   expect(await statusOf(counter, "/healthz")).toBe(503);
 });
 
-test.each([
-  [{ apply: async () => 1 }, "without async"],
+test.each<[object, string]>([
+  [{ commands: { add: async () => 1 } }, "commands.add must be a function without async"],
+  [{ commands: { add: { input: z.int(), run: async () => 1 } } }, "commands.add.run must be"],
+  [{ commands: { add: { input: z.int().safeParse, run: () => 1 } } }, "a Standard Schema"],
+  [{ commands: { add: { run: () => 1 } } }, "commands.add.input must be"],
+  [{ commands: { "a\tb": () => 1 } }, "without control characters"],
+  [{ commands: { ["a".repeat(129)]: () => 1 } }, "1 to 128 characters"],
+  [{ commands: new Map() }, "commands must be a plain object"],
+  [{ commands: undefined }, "commands must be"],
+  [{ apply: () => 1 }, "apply"],
+  [{ check: () => true }, "check"],
   [{ name: undefined }, "name must be"],
   [{ initial: 0 }, "initial must be an object"],
   [{ transport: new MemoryNetwork().transport(), insecure: true }, "transport excludes insecure"],
   [{ discover: "a:1" }, "needs id"],
   [{ timeoutMs: -1 }, "timeoutMs must be"],
 ])("invalid options are refused by name, case %#", async (options, text) => {
-  const valid = { ...QUIET, name: "test", initial: {}, apply: () => 1, storage: memoryStorage() };
-  await expect(replicate({ ...valid, ...(options as object) })).rejects.toThrow(text);
+  const valid = { ...QUIET, name: "test", initial: {}, commands: {}, storage: memoryStorage() };
+  await expect(replicate({ ...valid, ...options })).rejects.toThrow(text);
 });
 
 test("a member goes on after too large commands and results, and a comparison of an unfit state @slow", async () => {
@@ -177,23 +186,29 @@ test("a member goes on after too large commands and results, and a comparison of
     name: "test",
     storage: memoryStorage(),
     initial: {},
-    apply: (state, text: string) => Object.assign(state, { odd: /a/ }) && text.repeat(1000),
+    commands: {
+      repeat: (state, text: string) => Object.assign(state, { odd: /a/ }) && text.repeat(1000),
+    },
   });
 
-  await expect(texts.propose("a".repeat(9e6))).rejects.toMatchObject({ outcome: "rejected" });
-  await expect(texts.propose("a".repeat(9e3))).rejects.toMatchObject({ outcome: "unknown" });
+  await expect(texts.propose("repeat", "a".repeat(9e6))).rejects.toMatchObject({
+    outcome: "rejected",
+  });
+  await expect(texts.propose("repeat", "a".repeat(9e3))).rejects.toMatchObject({
+    outcome: "unknown",
+  });
   await Promise.allSettled([texts.node.verify()]);
 
-  expect(await texts.propose("")).toBe("");
+  expect(await texts.propose("repeat", "")).toBe("");
 });
 
 test("the folder of another name is refused with advice, and keeps its data @slow", async () => {
   const data = await temporaryFolder();
   const counter = await start({ data });
-  await counter.propose(5);
+  await counter.propose("add", 5);
   await counter.close();
 
-  const seats = replicate({ ...QUIET, data, name: "seats", initial: {}, apply: () => 0 });
+  const seats = replicate({ ...QUIET, data, name: "seats", initial: {}, commands: {} });
 
   await expect(seats).rejects.toMatchObject({
     code: "RAFT_WRONG_CLUSTER",
@@ -205,7 +220,7 @@ test("the folder of another name is refused with advice, and keeps its data @slo
 test("commands beyond maxPending are rejected", async () => {
   const { propose } = await start({ storage: memoryStorage(), maxPending: 2 });
 
-  const ends = await Promise.allSettled([1, 1, 1].map((add) => propose(add)));
+  const ends = await Promise.allSettled([1, 1, 1].map((add) => propose("add", add)));
 
   expect(ends).toMatchObject([{ value: 1 }, { value: 2 }, { reason: { code: "RAFT_OVERLOADED" } }]);
 });

@@ -1,12 +1,17 @@
-/** Releases of a definition: versions, their rollbacks, and new fields. */
+/** Releases of a definition: versions, their rollbacks, and the names of their commands. */
 
 import { expect, test } from "vitest";
+import { z } from "zod";
+import { pause } from "../../../src/raft/util/scope.ts";
 import { membersOf } from "./members.ts";
 
 const v1 = {
   name: "till",
   initial: { euros: 0 },
-  apply: (state: { euros: number }, add: number) => (state.euros += add),
+  commands: {
+    sell: (state: { euros: number }, euros: number) => (state.euros += euros),
+    reset: (state: { euros: number }) => (state.euros = 0),
+  },
 };
 const v2 = {
   name: "till",
@@ -14,7 +19,10 @@ const v2 = {
   previous: v1,
   initial: { cents: 0 },
   upgrade: ({ euros }: { euros: number }) => ({ cents: 100 * euros }),
-  apply: (state: { cents: number }, add: number) => (state.cents += add),
+  commands: {
+    sell: (state: { cents: number }, euros: number) => (state.cents += 100 * euros) / 100,
+    sellCents: (state: { cents: number }, cents: number) => (state.cents += cents),
+  },
 };
 const onlyV2 = { ...v2, previous: undefined, upgrade: undefined };
 const OTHER = { code: "RAFT_OTHER_RELEASE", outcome: "rejected" };
@@ -25,16 +33,16 @@ test("a version comes into force with the last member, and can be rolled back un
   await lead(1);
   const switched = at(1).waitForVersion(2);
 
-  expect([await propose(1, 2), await settle(at(2).version())]).toEqual([2, 1]);
-  await expect(propose(1, 50, { version: 2 })).rejects.toMatchObject(OTHER);
+  expect([await propose(1, "sell", 2), await settle(at(2).version())]).toEqual([2, 1]);
+  for (const n of [1, 2, 3]) await expect(propose(n, "sellCents", 50)).rejects.toMatchObject(OTHER);
   for (const n of [1, 2, 3]) expect(waitingFor(n)).toMatch(/version 2 waits for n3 \(older/);
   await deploy(v1, 2);
   expect(await read(2)).toEqual({ euros: 2 });
   await deploy(v2, 2, 3);
 
-  expect(await propose(3, 5)).toBe(205);
+  expect(await propose(3, "sellCents", 5)).toBe(205);
   await settle(switched);
-  await expect(propose(1, 1, { version: 1 })).rejects.toMatchObject(OTHER);
+  await expect(propose(1, "reset")).rejects.toMatchObject(OTHER);
   expect([await read(2), waitingFor(2)]).toEqual([{ cents: 205 }, undefined]);
 });
 
@@ -44,7 +52,7 @@ test("a dead member delays the switch until it is removed, and a new one needs n
     v1,
     v1,
   );
-  await propose(1, 2);
+  await propose(1, "sell", 2);
   await deploy(v2, 1, 2);
   await lead(1);
   await at(3).kill();
@@ -64,16 +72,19 @@ test("maxVersion holds the switch back in a cluster of one", async () => {
   await deploy({ ...v2, maxVersion: 1 }, 1);
   await clock.advance(500);
 
-  expect([await propose(1, 2), waitingFor(1)]).toEqual([2, expect.stringContaining("maxVersion")]);
+  expect([await propose(1, "sell", 2), waitingFor(1)]).toEqual([
+    2,
+    expect.stringContaining("maxVersion"),
+  ]);
   await deploy(v1, 1);
   await at(1).close();
   await start(1, v2);
-  expect(await propose(1, 1)).toBe(201);
+  expect(await propose(1, "sellCents", 1)).toBe(201);
 });
 
 test("code without the version in force stops with advice, which works", async () => {
   const { propose, deploy, read } = await membersOf(v1);
-  await propose(1, 2);
+  await propose(1, "sell", 2);
 
   await expect(deploy(onlyV2, 1)).rejects.toThrow("version 1 as previous of version 2");
   await deploy(v2, 1);
@@ -92,7 +103,7 @@ test("a jump runs all upgrades in order, and a new cluster runs none", async () 
     initial: { cents: 0, tips: [] },
   };
   const [used, fresh] = [await membersOf(v1), await membersOf(v3)];
-  await used.propose(1, 2);
+  await used.propose(1, "sell", 2);
 
   await used.deploy(v3, 1);
 
@@ -107,11 +118,11 @@ test.each<[string, (state: Record<string, unknown>) => unknown]>([
   "an upgrade that fails with '%s' changes nothing, and can be corrected @slow",
   async (text, upgrade) => {
     const { propose, deploy, read, waitingFor } = await membersOf(v1, v1, v1);
-    await propose(1, 2);
+    await propose(1, "sell", 2);
 
     await deploy({ ...v2, upgrade }, 1, 2, 3);
 
-    expect([await propose(2, 1), await read(3)]).toEqual([3, { euros: 3 }]);
+    expect([await propose(2, "sell", 1), await read(3)]).toEqual([3, { euros: 3 }]);
     expect(waitingFor(3)).toContain(text);
     await deploy(v1, 1);
     await deploy(v2, 1, 2, 3);
@@ -119,38 +130,84 @@ test.each<[string, (state: Record<string, unknown>) => unknown]>([
   },
 );
 
-test("a new field is neither compared nor kept after a rollback until it is in the log @slow", async () => {
-  const { at, settle, propose, deploy, read, lead } = await membersOf(v1, v1, v1);
-  const tagged = { ...v1, initial: { tags: ["a"], euros: 7 } };
-  await deploy(tagged, 3);
-  await propose(1, 2);
+test("a name of both versions never fails because of the switch, and each call counts once @slow", async () => {
+  const { at, settle, read, deploy, clock } = await membersOf(v1, v1, v1);
+  await deploy(v2, 1, 2);
+  let isOver = false;
+  const totals: unknown[] = [];
+  const selling = [1, 2, 1, 2, 1, 2].map(async (n, position) => {
+    for (; !isOver; await pause(clock, 1 + position)) totals.push(await at(n).propose("sell", 1));
+  });
+  await clock.advance(20);
+  const before = totals.length;
 
-  expect(await read(3)).toEqual({ euros: 2, tags: ["a"] });
-  expect((await settle(at(1).node.verify())).members.map(({ result }) => result)).toEqual([
-    "equal",
-    "equal",
-    "equal",
-  ]);
-  await deploy(v1, 3);
-  expect(await read(3)).toEqual({ euros: 2 });
-  await deploy(tagged, 3);
-  await lead(3);
-  expect(await read(1)).toEqual({ euros: 2, tags: ["a"] });
+  await deploy(v2, 3);
+  await settle(at(1).waitForVersion(2));
+  await clock.advance(20);
+  isOver = true;
+
+  await settle(Promise.all(selling));
+  expect(before).toBeGreaterThan(0);
+  expect(new Set(totals)).toEqual(new Set(totals.map((_, at) => at + 1)));
+  expect(await read(3)).toEqual({ cents: 100 * totals.length });
 });
 
-test("a field that apply has created keeps its data when initial gets it and loses it @slow", async () => {
-  const lazy = {
-    ...v1,
-    apply: (state: { tips?: number[] }, tip: number) => (state.tips ??= []).push(tip),
-  };
-  const { at, settle, propose, deploy, read, start } = await membersOf(lazy, lazy, lazy);
-  await propose(1, 2);
+test("a call that was parsed before the switch runs after it if the new version has its name @slow", async () => {
+  const { at, settle, read, deploy, lead, network } = await membersOf(v1, v1, v1);
+  await deploy(v2, 1, 2);
+  await deploy({ ...v2, maxVersion: 1 }, 3);
+  await lead(1);
+  network.cut("n1", "n2");
+  await deploy(v2, 3);
+  await settle(at(1).waitForVersion(2));
+
+  const calls = [at(2).propose("sell", 1), at(2).propose("sellCents", 5), at(2).propose("reset")];
+
+  expect(await settle(Promise.allSettled(calls))).toMatchObject([
+    { value: 1 },
+    { value: 105 },
+    { reason: OTHER },
+  ]);
+  expect(await read(1)).toEqual({ cents: 105 });
+});
+
+test("the stricter schema of a name applies from the switch on", async () => {
+  const sell = { input: z.int(), run: v2.commands.sell };
+  const strict = { ...v2, commands: { sell } };
+  const { propose, deploy } = await membersOf({ ...strict, maxVersion: 1 });
+  expect(await propose(1, "sell", 0.5)).toBe(0.5);
+
+  await deploy(strict, 1);
+
+  await expect(propose(1, "sell", 0.5)).rejects.toMatchObject({ code: "RAFT_INVALID_COMMAND" });
+});
+
+test("a version that never came into force may change freely @slow", async () => {
+  const { propose, deploy, read } = await membersOf(v1, v1, v1);
+  await propose(1, "sell", 2);
+  await deploy({ ...v2, initial: { cents: 0, tips: [] }, commands: { tip: () => 0 } }, 1, 2);
+
+  await deploy(v2, 1, 2, 3);
+
+  expect([await propose(1, "sellCents", 1), await read(2)]).toEqual([201, { cents: 201 }]);
+});
+
+test("a switch that waits for a dead member is logged once by each other member, which then needs an operator @slow", async () => {
+  const { at, deploy, clock, start, settle } = await membersOf(v1, v1, v1);
+  const needs = () => [1, 2].map((n) => at(n).node.status().needsOperator);
+  await deploy(v2, 1, 2);
+  await clock.advance(2000);
+  expect(needs()).toEqual([false, false]);
+
   await at(3).kill();
+  await clock.advance(5000);
 
-  await settle((await start(3, { ...lazy, initial: { euros: 0, tips: [] } })).ready());
-  await deploy(lazy, 3);
-
-  expect(await read(3)).toEqual({ euros: 0, tips: [2] });
+  expect(needs()).toEqual([true, true]);
+  for (const n of [1, 2])
+    expect(at(n).logger.text.match(/version 2 waits for n3 \(no response/g)).toHaveLength(1);
+  await settle((await start(3, v2)).waitForVersion(2));
+  await clock.advance(200);
+  expect(needs()).toEqual([false, false]);
 });
 
 test.each([
@@ -164,7 +221,7 @@ test.each([
 
 test("maxVersion also keeps the way back open for a new cluster", async () => {
   const { propose, deploy, read } = await membersOf({ ...v2, maxVersion: 1 });
-  await propose(1, 2);
+  await propose(1, "sell", 2);
 
   await deploy(v1, 1);
 

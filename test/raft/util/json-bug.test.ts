@@ -21,7 +21,7 @@ const runtimeWith = (hasBug: boolean): string => String.raw`
 const PROGRAMS = {
   embed: `await (await embed({ logger, machines: new URL("./runtime.js", import.meta.url) })).close();`,
   connect: `for (const _ of [1, 2]) await connect({ endpoints: ["127.0.0.1:1"], logger }).close();`,
-  replicate: `await (await replicate({ name: "test", initial: {}, apply() {}, logger })).close();`,
+  replicate: `await (await replicate({ name: "test", initial: {}, commands: {}, logger })).close();`,
   RaftClient: `console.warn = console.log; await RaftClient.connect("127.0.0.1:1").close();`,
 };
 

@@ -16,10 +16,10 @@ import { fileStorage, jsonCommand, jsonState, RaftNode } from "../../../src/raft
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { freePorts, temporaryFolder } from "../cli/support.ts";
 
-const apply = (state: { total: number }, add: number): number => (state.total += add);
+const add = (state: { total: number }, amount: number): number => (state.total += amount);
 
 function counter() {
-  return withClients(jsonState({ name: "counter", initial: { total: 0 }, apply }));
+  return withClients(jsonState({ name: "counter", initial: { total: 0 }, commands: { add } }));
 }
 
 /** Starts the only member of a cluster, and adds 5 to its counter. */
@@ -29,7 +29,7 @@ async function addAt(address: string, folder: string) {
   const node = await RaftNode.start({ id: "n1", members, ...counter(), ...parts });
   onTestFinished(() => node.stop());
   await using client = RaftClient.connect({ endpoints: [address], stateMachine: "counter" });
-  return { node, total: (await client.propose(jsonCommand(5))).result };
+  return { node, total: (await client.propose(jsonCommand("add", 5))).result };
 }
 
 async function given() {

@@ -182,11 +182,15 @@ test("a restored backup and its folder only open with their own state machine @s
 });
 
 test("jsonState passes on its name", async () => {
-  const machine = jsonState({ name: "tally", initial: { n: 0 }, apply: (state) => (state.n += 1) });
+  const machine = jsonState({
+    name: "tally",
+    initial: { n: 0 },
+    commands: { count: (state) => (state.n += 1) },
+  });
   const { address } = await start(await freePorts(), withClients(machine as StateMachine));
   await using client = RaftClient.connect({ endpoints: [address], stateMachine: "tally" });
 
-  expect((await client.propose(jsonCommand({}))).result).toBe(1);
+  expect((await client.propose(jsonCommand("count"))).result).toBe(1);
 });
 
 test.each([

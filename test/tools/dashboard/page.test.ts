@@ -111,7 +111,7 @@ test("the page shows the members of any state machine, and leaves out what only 
       { id: "n1", address },
       { id: "n2", address: other },
     ],
-    ...withClients(jsonState({ name: "tally", initial: {}, apply: () => null })),
+    ...withClients(jsonState({ name: "tally", initial: {}, commands: {} })),
     storage: memoryStorage(),
     transport: new TcpTransport(),
   });

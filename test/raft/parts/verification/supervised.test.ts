@@ -22,11 +22,20 @@ async function start(codes: readonly Code[], options: JournalOptions = {}) {
     const state = { balance: 0, changedAt: 0, unfit: undefined, doubt: undefined };
     const hooks = {
       start: () => undefined,
+      onTurn: () => undefined,
+      holdsCommands: () => false,
       decide: () => undefined,
       whileLeading: () => undefined,
     };
     states.set(id, state);
-    const fixed = { isWrong: false, holdsCommands: false, snapshotThrough: 0, doubtMs: 10_000 };
+    const fixed = {
+      isWrong: false,
+      wantsRepair: false,
+      needsOperator: false,
+      wayOut: "",
+      snapshotThrough: 0,
+      unsureThrough: 0,
+    };
     const stateMachine: JournalOptions["stateMachine"] & Pick<ExtendedMachine, "extension"> = {
       name: "balance",
       extension: { supervised: Object.assign(state, hooks, fixed) },
@@ -182,28 +191,12 @@ describe("comparisons after commands @slow", () => {
 });
 
 describe("readiness after a restart @slow", () => {
-  type World = Awaited<ReturnType<typeof start>>;
-  const repair = ({ cluster, clock }: World, id: string, from?: string[]) =>
-    clock.settle(cluster.node(id).repair({ from }));
-
-  test.each<[string, number, string[], (world: World, id: string) => Promise<unknown>]>([
-    ["restart n3 with their code", 60, ["n3"], (world, id) => world.restart(id, misreading)],
-    ["quorate repair n3", 60, ["n3"], repair],
-    [
-      "restart the others with its code",
-      1060,
-      ["n1", "n2"],
-      (world, id) => world.restart(id, right),
-    ],
-    [
-      "quorate repair OTHER --from n3",
-      1060,
-      ["n1", "n2"],
-      (world, id) => repair(world, id, ["n3"]),
-    ],
+  test.each<[string, number, string[], Code, string[] | undefined]>([
+    ["quorate repair n3", 60, ["n3"], misreading, undefined],
+    ["quorate repair OTHER --from n3", 1060, ["n1", "n2"], right, ["n3"]],
   ])(
     "a member that differs is never ready, until the advice is followed: %s",
-    async (advice, balance, ids, follow) => {
+    async (advice, balance, ids, code, from) => {
       const world = await start([misreading, misreading, misreading]);
       await world.add(1000);
       world.cluster.crash("n3");
@@ -219,7 +212,10 @@ describe("readiness after a restart @slow", () => {
         expect.stringContaining(advice),
       ]);
 
-      for (const id of ids) await follow(world, id);
+      for (const id of ids) {
+        await world.clock.settle(world.cluster.node(id).repair({ from }));
+        await world.restart(id, code);
+      }
 
       expect(await world.allReady()).toBeLessThan(15_000);
       expect(world.balances()).toEqual([balance, balance, balance]);

@@ -5,7 +5,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { RaftClient, withClients } from "../../../../src/raft/client/index.ts";
 import { checkOf } from "../../../../src/tools/dashboard/members.ts";
-import { jsonCommand } from "../../../../src/raft/json/definition.ts";
+import { jsonCommand } from "../../../../src/raft/json/commands.ts";
 import { jsonState } from "../../../../src/raft/json/json-state.ts";
 import type { ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { Metrics } from "../../../../src/store/metrics/index.ts";
@@ -127,7 +127,7 @@ test("a client that only reaches a member in quarantine is passed on to the lead
   const cluster = await Cluster.start({
     node: (id) =>
       withClients({
-        ...jsonState({ name: "unnamed", initial: {}, apply: () => 1, query: () => id }),
+        ...jsonState({ name: "unnamed", initial: {}, commands: {}, query: () => id }),
         records: () => [["table/key", String(id === "n2")]],
       } as unknown as Ledger),
   });
@@ -438,7 +438,7 @@ test("the metrics and the page get the result", async () => {
   });
 });
 
-test("jsonState takes part, and shows the field into which apply has written the time of its machine", async () => {
+test("jsonState takes part, and shows the field into which a command has written the time of its machine", async () => {
   const skews = new Map([
     ["n1", 0],
     ["n2", 1],
@@ -449,16 +449,18 @@ test("jsonState takes part, and shows the field into which apply has written the
       stateMachine: jsonState({
         name: "unnamed",
         initial: { count: 0, seats: { A1: 0, B2: 0, C3: 0 } },
-        apply(state, seat: "A1" | "B2" | "C3") {
-          state.seats[seat] = seat === "B2" ? (skews.get(id) ?? 0) : 0;
-          return (state.count += 1);
+        commands: {
+          book(state, seat: "A1" | "B2" | "C3") {
+            state.seats[seat] = seat === "B2" ? (skews.get(id) ?? 0) : 0;
+            return (state.count += 1);
+          },
         },
       }) as unknown as Ledger,
     }),
   });
   const leader = await cluster.leader();
   for (const seat of ["A1", "B2", "C3"])
-    await cluster.clock.settle(leader.propose(jsonCommand(seat)));
+    await cluster.clock.settle(leader.propose(jsonCommand("book", seat)));
   const { outcome, members } = await cluster.clock.settle(leader.verify());
   expect(outcome).toBe("no-majority");
   expect(members[1]?.differences).toEqual([
