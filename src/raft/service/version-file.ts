@@ -23,10 +23,10 @@ export function guardVersion(folder: string, machine: Machine): void {
   if (stored?.name === name && stored.version >= Math.min(...machine.versions.keys()))
     machine.assertFits(stored);
   machine.onVersion = ({ version, fields, names }) => {
-    if (version <= (stored?.version ?? 0)) return;
-    stored = { name, version, fields, names };
+    // The version can also go down: a repair takes back an upgrade that has succeeded only here.
+    if (version === 0) return;
     try {
-      writeFileSync(path, JSON.stringify(stored), { mode: PRIVATE_FILE });
+      writeFileSync(path, JSON.stringify({ name, version, fields, names }), { mode: PRIVATE_FILE });
     } catch {
       // The disk is full, for example.
     }
