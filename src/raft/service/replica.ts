@@ -50,20 +50,22 @@ export async function startReplica(options: Options) {
   const { transport = new TcpTransport(settings.tcp), timeoutMs, consistency } = options;
   const { storage = fileStorage(settings.data, settings.storage) } = options;
   const data = options.storage === undefined ? settings.data : undefined;
-  const unlock = data === undefined ? undefined : await lock(new SharedFolder(settings));
+  const folder = new SharedFolder(settings);
+  const unlock = data === undefined ? undefined : await lock(folder);
   let endNote: (() => Promise<void>) | undefined;
   const stop = async (): Promise<void> => {
     await node?.stop();
-    await endNote?.();
-    await unlock?.();
+    // A start that is refused leaves the note of a killed process alone.
+    await endNote?.().then(() => folder.removeNote().catch(() => undefined));
+    unlock?.();
   };
   try {
+    if (defined && data !== undefined) guardVersion(data, defined.machine);
     const isIdle = ([first]: Uint8Array): boolean =>
       defined !== undefined && first === MARK.decision.charCodeAt(0);
     const prepared = await (data === undefined
       ? withOwnAddress(settings, data)
       : prepareFolder(settings, { name, isIdle }, logger));
-    if (defined && data !== undefined) guardVersion(data, defined.machine);
     const own = await withIdentity(prepared, settings.data, (named) => (id = named));
     const parts = { ...served, whileLeading, storage, transport, logger };
     node = await RaftNode.start({ ...own, ...parts });
@@ -108,13 +110,13 @@ function settingsOf(options: Options): ServiceSettings {
 }
 
 /** Locks the data folder. Returns the function that releases it. */
-async function lock(folder: SharedFolder): Promise<() => Promise<void>> {
+async function lock(folder: SharedFolder): Promise<() => void> {
   const unlock = await folder
     .lock(() => false)
     .catch((cause: unknown) => {
       throw storageFailure(cause, `cannot run the member of ${folder.path}`);
     });
-  if (unlock !== undefined) return () => folder.removeNote().then(unlock, unlock);
+  if (unlock !== undefined) return unlock;
   const text = `another member uses ${folder.path}: give each one its own folder, with data or QUORATE_DATA`;
   throw new RaftError("RAFT_DATA_IN_USE", text);
 }
