@@ -344,7 +344,10 @@ export class Machine {
       if (decision.after === header.changedAt) this.#confirm(decision, entry);
     } else if (header.version === 0) {
       if (!Array.isArray(decision.names))
-        throw new RaftError("RAFT_FORMAT_VERSION", "the log is from an older build of quorate");
+        throw new RaftError(
+          "RAFT_FORMAT_VERSION",
+          "the log has another format: start the version of quorate that wrote it",
+        );
       this.#enter(decision, decision.initial);
       // Later members then get the present state, and never replay the past with their newer code.
       if (decision.hasPeers) this.snapshotThrough = entry.index;
