@@ -121,10 +121,11 @@ export type CommandResult<Command> =
   RunOf<Command> extends (...all: never) => infer Result ? Result : never;
 
 type RunOf<Command> = Command extends { readonly run: infer Given } ? Given : Command;
+/** An input without an annotation, as in `(state, _, info)`, has the type `never`. Such a command takes no input. */
 type RunInput<Command> = Command extends { readonly input: infer Schema }
   ? Parsed<Schema>
   : Command extends (state: never, ...rest: infer Rest) => unknown
-    ? Rest extends []
+    ? Rest extends [] | [never, ...unknown[]]
       ? undefined
       : Rest[0]
     : never;

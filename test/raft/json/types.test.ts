@@ -17,6 +17,7 @@ const v1 = defineState({
       run: (_, { text }) => text,
     },
     old: () => true,
+    now: (_, __, { time }) => time,
   },
 });
 
@@ -49,6 +50,7 @@ test("each command of replicate has its own input and result", () => {
     expectTypeOf(await till.propose("count")).toEqualTypeOf<number>();
     expectTypeOf(await till.propose("tag", { more: null })).toEqualTypeOf<string>();
     expectTypeOf(await till.propose("parse", "1", { timeoutMs: 1 })).toEqualTypeOf<number[]>();
+    expectTypeOf(await till.propose("now")).toEqualTypeOf<number>();
     expectTypeOf(await till.propose("old")).toEqualTypeOf<boolean>();
     expectTypeOf(await till.read()).toEqualTypeOf<{ cents: number } | { euros: number }>();
     // @ts-expect-error The caller passes the input of the schema, and not its output.
@@ -109,9 +111,9 @@ test("a name keeps the types of its input and its result", () => {
     defineState({ ...next, previous: v1, commands: { sell: (_, __: string) => undefined } }),
     // @ts-expect-error The result has another type.
     defineState({ ...next, previous: v1, commands: { sell: (_, euros: number) => euros } }),
+    // @ts-expect-error The input has a new optional field.
     defineState({
       ...next,
-      // @ts-expect-error The input has a new optional field.
       previous: v1,
       commands: {
         tag: {
