@@ -4,7 +4,7 @@ import { isError } from "../errors.ts";
 import { format } from "./check-options.ts";
 
 /**
- * Refuses a command. Throw it in the command, and the call rejects with a copy.
+ * Refuses a command. Throw it in the command, and the call rejects with a copy, which `isRefusal` recognizes.
  *
  * With `replicate`, throw it before any change, because earlier changes stay. Only the store undoes the earlier changes of a command.
  *
@@ -18,6 +18,8 @@ export class Refusal extends Error {
   readonly code: string;
   /** Details for the caller. They may contain the same values as a result. */
   readonly fields: Readonly<Record<string, unknown>>;
+  /** The store copies the properties of an error, but not its class, and a subclass can have another name. @internal */
+  readonly isRefusal = true;
 
   /** Throws a `TypeError` if `code` is empty or begins with `RAFT_`. */
   constructor(code: string, fields: Readonly<Record<string, unknown>> = {}) {
@@ -29,11 +31,8 @@ export class Refusal extends Error {
   }
 }
 
-/** Returns whether `error` is a `Refusal`, optionally with this code. Also recognizes those of another copy of the package. */
+/** Returns whether `error` is a `Refusal`, optionally with this code. Also recognizes those of a subclass, of the store, and of another copy of the package. */
 export function isRefusal(error: unknown, code?: string): error is Refusal {
-  if (!isError(error) || !("fields" in error && "code" in error)) return false;
-  return (
-    (error.name === "Refusal" || error instanceof Refusal) &&
-    (code === undefined || error.code === code)
-  );
+  if (!isError(error) || Reflect.get(error, "isRefusal") !== true) return false;
+  return code === undefined || Reflect.get(error, "code") === code;
 }

@@ -26,7 +26,7 @@ import type {
 import type { TransactionCommand } from "../protocol/transactions.ts";
 import { copyOf, fromStored, isTextOrBytes, orInvalid, toStored } from "../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../protocol/values.ts";
-import { isRefusal, refusalError, withLifetime, type Refusal } from "./calls.ts";
+import { isErrorStatus, refusalError, withLifetime, type ErrorStatus } from "./calls.ts";
 import { jobOperation, jobRules, messageRules } from "../protocol/job-arguments.ts";
 import type { JobIds, JobWrite } from "../protocol/job-arguments.ts";
 import type { ReadRow } from "../protocol/rows.ts";
@@ -57,7 +57,7 @@ export interface WriteResult<Value = PlainValue> extends Pick<
   /** Log index of the write. Concurrent puts of other keys by the same client can share this index. */
   readonly index: LogIndex;
   /** `"ok"`, or the reason why the write has changed nothing. */
-  readonly status: Exclude<KeyOperationResult["status"], Refusal>;
+  readonly status: Exclude<KeyOperationResult["status"], ErrorStatus>;
 }
 
 /** The result of `increment`. */
@@ -112,7 +112,7 @@ export function writeFrom(
   operation: KeyOperation<unknown>,
 ): WriteResult & Lifetime {
   const { status, previous, expiresInMs } = result;
-  if (isRefusal(status)) throw refusalError(status, operation);
+  if (isErrorStatus(status)) throw refusalError(status, operation);
   return withLifetime({ index, status, previous: previous && decoded(previous) }, expiresInMs);
 }
 

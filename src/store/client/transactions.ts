@@ -20,7 +20,7 @@ import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import { fromStored, prefixIn, type PlainValue, type Writable } from "../protocol/values.ts";
-import { refusedJobError, isRefusal, refusalError } from "./calls.ts";
+import { refusedJobError, isErrorStatus, refusalError } from "./calls.ts";
 import type { Convert, GetResult, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import {
@@ -466,7 +466,7 @@ function failureOf(
   write: TransactionOperation | undefined,
   status: OperationResult["status"],
 ): RaftError {
-  if (isRefusal(status)) return refusalError(status, write && isChange(write) ? write : {});
+  if (isErrorStatus(status)) return refusalError(status, write && isChange(write) ? write : {});
   if (write?.type === "send") return rejection("RAFT_UNKNOWN_JOB", noReceiverText(write));
   if (write?.type === "publish") {
     const text = `the transaction cannot publish to the topic ${format(write.topic)}`;

@@ -55,6 +55,8 @@ export function fieldsOf(error: unknown): { readonly json: string } | undefined 
 export function errorWith(name: string, message: string, fields: object, frames = ""): Error {
   const error = Object.defineProperty(new Error(message), "name", { value: name, writable: true });
   error.stack = `${name}: ${message}${frames}`;
+  // A refusal always has `fields`, even if they were too large.
+  if (Reflect.get(fields, "isRefusal") === true) Object.assign(error, { fields: {} });
   // An assignment would give a field `__proto__` a special meaning.
   return Object.defineProperties(error, Object.getOwnPropertyDescriptors(revivedFields(fields)));
 }

@@ -15,10 +15,13 @@ import type { Journal } from "./journal.ts";
 import type { StepAttempt } from "./step.ts";
 import type { Now } from "./waits.ts";
 
-export type Refusal = Extract<Awaited<ReturnType<JobAttempt["record"]>>, { status: "refused" }>;
+export type RefusedEntries = Extract<
+  Awaited<ReturnType<JobAttempt["record"]>>,
+  { status: "refused" }
+>;
 
 /** Called if the members refuse entries. `writer` is the step whose writes they had. */
-type OnRefused = (refusal: Refusal, writer: StepAttempt | undefined) => void;
+type OnRefused = (result: RefusedEntries, writer: StepAttempt | undefined) => void;
 
 /** A journal counts as large when it has reached this share of a limit. */
 const LARGE = 1 / 4;

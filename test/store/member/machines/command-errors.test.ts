@@ -4,7 +4,7 @@ import * as v from "valibot";
 import { expect, test } from "vitest";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
-import { defineMachine } from "../../../../src/index.ts";
+import { defineMachine, isRefusal, Refusal, table, workflow } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
 /** Returns the errors of the caller for a command and for a query that call `fail`. */
@@ -109,4 +109,82 @@ test("store rule 173: large, deep and repeated fields are cut to 16 KiB, and sma
     expect((Reflect.get(error, "issues") as unknown[]).slice(0, 20)).toEqual(issues.slice(0, 20));
     expect(JSON.stringify(error).length).toBeLessThan(16_500);
   }
+});
+
+class Taken extends Refusal {
+  override readonly name = "Taken";
+}
+
+const REFUSALS = [Refusal, Taken];
+const seat = { owner: "ann", since: new Date(5), name: "A1" };
+
+function shopWith(Type: typeof Refusal) {
+  return defineMachine("shop", {
+    tables: { seats: table<number>() },
+    commands: {
+      reserve({ seats, enqueue }) {
+        seats.set("A1", 1);
+        enqueue("mail", 1);
+        throw new Type("TAKEN", seat);
+      },
+    },
+  });
+}
+
+test.each(REFUSALS)(
+  "store rule 173: isRefusal recognizes a %o, whose command has no effect",
+  async (Type) => {
+    const shop = shopWith(Type);
+    await using db = await testCluster({ machines: [shop] });
+
+    for (const client of [db, db.connect()]) {
+      const error: unknown = await client
+        .use(shop)
+        .reserve()
+        .catch((caught: unknown) => caught);
+
+      expect([isRefusal(error, "TAKEN"), isRefusal(error, "OTHER")]).toEqual([true, false]);
+      expect(error).toMatchObject({ name: Type.name, fields: seat, outcome: "rejected" });
+    }
+    expect((await db.table(shop, "seats").get("A1")).value).toBeUndefined();
+    expect((await db.queue("mail").status()).waiting).toBe(0);
+  },
+);
+
+test.each(REFUSALS)(
+  "store rule 173: a workflow recognizes the %o of a step, also in a replay",
+  async (Type) => {
+    const shop = shopWith(Type);
+    await using db = await testCluster({ machines: [shop] });
+    const seen: unknown[] = [];
+    void db.queue("orders").work(
+      workflow(async (_, flow) => {
+        await flow
+          .step("reserve", () => db.use(shop).reserve(), { maxAttempts: 1 })
+          .catch((error: unknown) => seen.push(isRefusal(error, "TAKEN") && error.fields));
+        await flow.sleep("rest", 3_600_000);
+      }),
+    );
+
+    await db.queue("orders").enqueue(1);
+    await db.advance(2 * 3_600_000);
+
+    expect(seen).toEqual([seat, seat]);
+  },
+);
+
+test("store rule 173: a refusal whose fields are too large is still recognized, and a lookalike is not", async () => {
+  const wide = (value: unknown) =>
+    Object.fromEntries(Array.from({ length: 30 }, (_, at) => [at, value]));
+  const lookalike = { name: "Refusal", code: "TAKEN", fields: {} };
+
+  const large = await errorsOf(() => {
+    throw new Refusal("TAKEN", wide(wide("a".repeat(100))));
+  });
+
+  expect(large.map((error) => isRefusal(error, "TAKEN") && error.fields)).toEqual([{}, {}]);
+  expect((await errorsOf(throwing(lookalike))).map((error) => isRefusal(error))).toEqual([
+    false,
+    false,
+  ]);
 });
