@@ -88,6 +88,13 @@ groups:
         annotations:
           summary: "The members do not all have the same data."
           guide: docs/guides/different-states.md
+      - alert: QuorateNeedsOperator
+        expr: quorate_needs_operator == 1
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "{{ $labels.member }} answers no clients, cannot save its state, or cannot switch to the next version. Its status says what to do."
+          guide: docs/guides/replicate-bugs.md
       - alert: QuorateNotVerified
         expr: time() - max by (job, namespace) (quorate_verification_timestamp_seconds) > 2 * 86400
         for: 1h

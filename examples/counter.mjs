@@ -8,7 +8,7 @@ const members = [1, 2, 3].map((n) => ({ id: `n${n}`, address: `127.0.0.1:${7200 
 const counter = () => jsonState({
   name: "counter",
   initial: { total: 0 },
-  apply: (state, { add }) => (state.total += add),
+  commands: { add: (state, amount) => (state.total += amount) },
 });
 
 const nodes = await Promise.all(members.map(({ id }) => RaftNode.start({
@@ -18,7 +18,7 @@ const nodes = await Promise.all(members.map(({ id }) => RaftNode.start({
 
 const { id } = await nodes[0].waitForLeader();
 const leader = nodes[members.findIndex((member) => member.id === id)];
-const { index, result } = await leader.propose(jsonCommand({ add: 5 }));    // on the disks of a majority, and applied
+const { index, result } = await leader.propose(jsonCommand("add", 5));      // on the disks of a majority, and applied
 const { answer } = await nodes[2].read();                                   // linearizable, on any member
 console.log(`entry ${index} made the total ${result}; read back: ${answer.total}`);
 

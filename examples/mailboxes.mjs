@@ -7,12 +7,14 @@ import { RaftClient, withClients } from "quorate/raft-clients";
 const notifier = new Notifier();   // one for each state machine
 const mailboxes = jsonState({
   name: "mailboxes",
-  initial: {},
-  apply(letters, { to, text }) {
-    letters[to] = text;
-    notifier.notify(to);
+  initial: { letters: new Map() },
+  commands: {
+    send({ letters }, { to, text }) {
+      letters.set(to, text);
+      notifier.notify(to);
+    },
   },
-  query: (letters, user) => letters[user] ?? notifier.wait(user),
+  query: ({ letters }, user) => letters.get(user) ?? notifier.wait(user),
 });
 
 const address = "127.0.0.1:7321";
@@ -23,7 +25,7 @@ const node = await RaftNode.start({
 const client = RaftClient.connect({ endpoints: [address], stateMachine: "mailboxes" });
 
 const letter = client.read("ann", { timeoutMs: 60_000 });                  // waits, because the mailbox is empty
-await client.propose(jsonCommand({ to: "ann", text: "hello" }));
+await client.propose(jsonCommand("send", { to: "ann", text: "hello" }));
 console.log(`ann has received: ${(await letter).answer}`);
 
 await client.close();

@@ -25,14 +25,14 @@ if (process.argv[1] === import.meta.filename) {
   const members = await Promise.all(servers.map((server, at) => replicate({
     name: "counter",
     initial: { total: 0 },
-    apply: (state, add) => (state.total += add),
+    commands: { add: (state, amount) => (state.total += amount) },
     id: `n${at + 1}`,
     peers: "n1=127.0.0.1:7331,n2=127.0.0.1:7332,n3=127.0.0.1:7333",
     storage: memoryStorage(),
     transport: streamTransport({ secret, dial, listen: listenOn(server) }),
   })));
 
-  await members[1].propose(5);
+  await members[1].propose("add", 5);
   console.log(`n3 reads ${await members[2].read((state) => state.total)}`);
 
   await Promise.all(members.map((member) => member.close()));

@@ -100,7 +100,7 @@ export class RaftError extends Error {
   readonly outcome: Outcome | undefined;
   /** The member to ask instead. Only set if the code is `RAFT_NOT_LEADER` and the leader is known. */
   readonly leader: LeaderHint | undefined;
-  /** The first 20 problems in the data. Only set if the code is `RAFT_INVALID_COMMAND` and a schema or an index refuses the data. */
+  /** The first 20 problems in the data. Only set if the code is `RAFT_INVALID_COMMAND` and a schema or an index refuses the data. A `RaftClient` gets only the message. */
   declare readonly issues?: readonly DataIssue[];
 
   /** Creates an error, for example in a storage or a transport of your own. */

@@ -134,7 +134,7 @@ test("the README's program for Raft alone prints what its comment says @smoke", 
 
 test("the README's scenario prints what its comment says @smoke", async () => {
   const output = await outputInFolder(programsIn(readme)[2] ?? "");
-  expect(readme).toMatch(new RegExp(`next\\.propose\\(2\\)\\); +// ${output.trim()}\n`));
+  expect(readme).toMatch(new RegExp(`next\\.propose\\("add", 2\\)\\); +// ${output.trim()}\n`));
 });
 
 test("each row of figures in the README is a part of a row on the page of figures", () => {

@@ -1,4 +1,4 @@
-/** Runs the code of the guide about live updates and webhooks. */
+/** Runs the code of the guides about live updates, webhooks and releases. */
 // @module-tag slow
 
 import { spawn } from "node:child_process";
@@ -11,11 +11,15 @@ import { transformSync } from "esbuild";
 import { expect, onTestFinished, test } from "vitest";
 import { temporaryFolder } from "../tools/cli/support.ts";
 
-const guide = readFileSync("docs/guides/replicate-live.md", "utf8");
-const program = [...guide.matchAll(/^```ts\n([^]*?)^```/gm)].map(([, code]) => code).join("");
+function programOf(name: string): string {
+  const guide = readFileSync(`docs/guides/${name}.md`, "utf8");
+  return [...guide.matchAll(/^```ts\n([^]*?)^```/gm)].map(([, code]) => code).join("");
+}
 
-function run(data: string, more: string) {
-  const { code } = transformSync(program.replace("120_000", "300") + more, { loader: "ts" });
+const live = programOf("replicate-live").replace("120_000", "300");
+
+function run(data: string, program: string) {
+  const { code } = transformSync(program, { loader: "ts" });
   const env = { ...process.env, QUORATE_DATA: data };
   const child = spawn(process.execPath, ["--input-type=module", "--eval", code], { env });
   onTestFinished(() => void child.kill("SIGKILL"));
@@ -34,13 +38,13 @@ test("a webhook is repeated with the same key after a kill and an error, and a h
     deliver("http://127.0.0.1:${(partner.address() as AddressInfo).port}", end.signal);`;
   const first = run(
     data,
-    `${delivering} for (const [type, seat] of [["hold", "B"], ["hold", "A"], ["buy", "A"]]) shop.propose({ type, seat });`,
+    `${live} ${delivering} for (const call of [["hold", "B"], ["hold", "A"], ["buy", "A"]]) shop.propose(...call);`,
   );
   await once(first, "exit");
 
   const second = run(
     data,
-    `${delivering}
+    `${live} ${delivering}
     for await (const size of shop.watch(({ outbox }) => outbox.size)) if (size === 0) break;
     await showSeats((taken) => taken.length === 1 && end.abort(console.log(taken.join())), end.signal);
     await shop.close();`,
@@ -48,4 +52,21 @@ test("a webhook is repeated with the same key after a kill and an error, and a h
 
   expect(await text(second.stdout)).toBe("A\n");
   expect(keys).toEqual([expect.stringMatching(/^seats-\d+$/), keys[0], keys[0]]);
+});
+
+test("the programs of the guide about releases print what their comments say", async () => {
+  const data = await temporaryFolder();
+  const program = programOf("replicate-releases");
+  const [beforeRelease = ""] = program.split("const till");
+  const old = `${beforeRelease} const till = await replicate(v1); await till.propose("sell", 1); await till.close();`;
+  await once(run(data, old), "exit");
+  const counter = JSON.stringify(await temporaryFolder());
+
+  const output = await text(
+    run(data, program.replace('data: "counter"', `data: ${counter}`)).stdout,
+  );
+
+  // Version 1 has sold for one euro.
+  const [cents, total] = [...program.matchAll(/\/\/ (\d+)$/gm)].map(([, number]) => Number(number));
+  expect(output).toBe(`${Number(cents) + 100}\n${total}\n`);
 });

@@ -161,6 +161,7 @@ test.for(["service", "raft"])(
     writeFileSync(join(folder, "package.json"), '{ "type": "module" }');
     mkdirSync(join(folder, "node_modules"));
     symlinkSync(ROOT, join(folder, "node_modules", "quorate"));
+    symlinkSync(join(ROOT, "node_modules", "zod"), join(folder, "node_modules", "zod"));
     const first = await freeBasePort(7);
     const tutorial = readFileSync(join(ROOT, "docs/tutorials", `${name}.md`), "utf8")
       .replaceAll(/\b808([0-3])\b/g, (_, n: string) => `${first + Number(n)}`)

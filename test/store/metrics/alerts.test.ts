@@ -59,6 +59,7 @@ const CASES: Readonly<
   },
   ClockWrong: { clock_error_seconds: ["-2", "0"], clocks_agree: ["1"] },
   StatesDiffer: { states_equal: ["0", "1"] },
+  NeedsOperator: { needs_operator: ["1", "0"] },
   NotVerified: { verification_timestamp_seconds: ["-180000", "0"] },
   NoBackup: { backup_timestamp_seconds: ["-94000", "0"] },
   CertificateExpires: { certificate_expiry_timestamp_seconds: ["600000", "700000"] },
