@@ -145,7 +145,6 @@ export interface LedMember {
   readonly silentMs: number;
   /** `undefined` until it has introduced itself. */
   readonly formatVersion: number | undefined;
-  readonly needsSnapshot: boolean;
   /** Whether it is a voter that responds and has an intact state. */
   readonly canLead: boolean;
   readonly answer: (text: string) => void;
@@ -179,8 +178,6 @@ export interface Supervised {
   readonly doubt: string | undefined;
   /** Says how an operator can end the doubt. */
   readonly wayOut: string;
-  /** Whether the state is known to be wrong, and must not reach another member. */
-  readonly isWrong: boolean;
   /** Whether the node should replace the wrong state with that of another member. */
   readonly wantsRepair: boolean;
   /** Whether the machine waits for an operator. `Announcer.waitingFor` says why. */

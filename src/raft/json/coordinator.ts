@@ -33,8 +33,6 @@ interface Notice {
   readonly asksAt?: LogIndex | undefined;
   /** The next version, the members that it waits for, and whether one of them needs an operator. */
   readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
-  /** The members that need a snapshot, while the leader can make none. */
-  readonly stranded?: readonly NodeId[] | undefined;
 }
 
 /** A member's message to the leader. */
@@ -116,11 +114,6 @@ export class Coordinator implements Supervised, Announcer {
     return this.#machine.cause?.problem;
   }
 
-  get isWrong(): boolean {
-    const { isOverruled, isLost } = this.#machine.cause ?? {};
-    return isOverruled === true || isLost === true;
-  }
-
   /** A member that has shown another outcome may be the only one that knows, so it waits for an operator. */
   get wantsRepair(): boolean {
     const { isOverruled, wasShown } = this.#machine.cause ?? {};
@@ -169,10 +162,8 @@ export class Coordinator implements Supervised, Announcer {
 
   get waitingFor(): string | undefined {
     const { version, newest } = this.#machine;
-    const { next: [next, waitsFor] = [], stranded, from = "" } = this.#notice;
+    const [next, waitsFor] = this.#notice.next ?? [];
     if (this.doubt !== undefined) return this.doubt;
-    if (stranded?.includes(this.#host.id) === true)
-      return `it needs a snapshot, and gets one when the state of ${nameOf(from)} can be saved again. The status of ${nameOf(from)} names the value`;
     const start = `version ${version} is in force, and version ${version + 1}`;
     const isHeld = version >= this.wanted && version < newest;
     const release = isHeld
@@ -209,12 +200,10 @@ export class Coordinator implements Supervised, Announcer {
       const names = [...commands.keys()];
       return encoded({ type: "begin", version, initial, names, hasPeers: all.length > 1 });
     }
-    const stranded = all.flatMap(({ id, needsSnapshot }) => (needsSnapshot ? id : []));
     const notice: Notice = {
       from: this.#host.id,
       asksAt: cause && header.changedAt,
       next: nextVersionOf(all, header.version + 1),
-      stranded: this.unfit === undefined ? undefined : stranded,
     };
     this.#tell(all, notice, cluster.time);
     if (cause !== undefined) return this.#settle(all, members, cluster);
@@ -290,9 +279,8 @@ export class Coordinator implements Supervised, Announcer {
       exceptions && encoded({ type: "exceptions", after, exceptions, isAccepted: false });
     const alike = answered.filter((each) => each.exceptions?.join() === exceptions?.join());
     if (members.isMajority(alike)) return confirmation;
-    // A member that needs a snapshot will never run these commands.
     const isAwaited = (each: Reporter): boolean =>
-      !answered.includes(each) && !each.needsSnapshot && each.silentMs < SILENT_MS;
+      !answered.includes(each) && each.silentMs < SILENT_MS;
     if (time < this.#asked.time + ANSWER_MS && all.some(isAwaited)) return undefined;
     const intact = answered.filter((each) => each.exceptions?.[0] === 0 && each.canLead);
     if (intact.length > 0) return void members.handOver(intact);

@@ -181,7 +181,9 @@ type Voidless<Value> = Value extends void ? undefined : Value;
 type KeepsContracts<Names extends string> = [Names] extends [never]
   ? unknown
   : {
-      readonly previous?: `${Names} has another input or result than in previous: give it a new name`;
+      readonly [
+        Name in Names as `${Name} has another input or result than in previous: give it a new name`
+      ]: never;
     };
 
 /**

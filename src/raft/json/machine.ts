@@ -67,7 +67,6 @@ interface Cause {
 
 const NO_EXCEPTIONS: Exceptions = [0, 0, 0];
 const NOT_JSON = "the command is not a name with JSON: use jsonCommand";
-const RECEIVED: Cause = { problem: "it has received a state in which commands have thrown" };
 
 /** Maximum number of characters of the results in a batch. As UTF-8, they fit into a response. */
 const MAX_BATCH_RESULTS = 2 ** 20;
@@ -210,9 +209,9 @@ export class Machine {
 
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     this.header = await this.state.restore(chunks, (header: Header) => this.assertFits(header));
-    this.#exceptions = this.header.exceptions;
-    this.#cause = this.#exceptions[0] === 0 ? undefined : { ...RECEIVED };
-    this.failedUpgrade = undefined;
+    // A member in doubt makes no snapshot.
+    this.#exceptions = NO_EXCEPTIONS;
+    this.#cause = this.failedUpgrade = undefined;
     this.#onChanged();
     this.onVersion?.(this.header);
   }

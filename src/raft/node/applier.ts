@@ -15,6 +15,7 @@ import { logBytesOf } from "../parts/first-snapshot.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { Progress, type ReceivedState } from "./snapshots/incoming.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
+import { storedChunks } from "./snapshots/stored.ts";
 import type { Settings } from "./options.ts";
 import type { Host } from "../parts/part.ts";
 import type { Parts } from "../parts/parts.ts";
@@ -306,33 +307,6 @@ export async function storedEntries(
   } catch (error) {
     if (isRaftError(error, "RAFT_COMPACTED")) return undefined;
     throw error;
-  }
-}
-
-/** Reads the chunks of a snapshot. An empty state is stored as one empty chunk, which is left out here. */
-export async function* storedChunks(
-  storage: Storage,
-  id: string,
-  isStopped?: () => boolean,
-  onFailure?: (cause: unknown) => void,
-  progress?: Progress,
-): AsyncGenerator<Uint8Array> {
-  for (let chunk = 0; ; chunk += 1) {
-    let bytes: Uint8Array | undefined;
-    try {
-      if (isStopped?.() === true) throw rejection("RAFT_STOPPED", "this node has stopped");
-      bytes = await storage.readChunk(id, chunk);
-      if (bytes === undefined && chunk === 0) {
-        const text = `snapshot ${id} has no content, because a durable state machine has kept it`;
-        throw new RaftError("RAFT_CORRUPT", text);
-      }
-    } catch (cause) {
-      onFailure?.(cause);
-      throw cause;
-    }
-    if (bytes === undefined) return;
-    progress?.add(bytes.length);
-    if (bytes.length > 0) yield bytes;
   }
 }
 

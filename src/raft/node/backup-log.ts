@@ -16,6 +16,7 @@ import { MAX_CHUNK_BYTES, type Storage } from "../interfaces/storage.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 import { logBytesOf } from "../parts/first-snapshot.ts";
 import type { Settings } from "./options.ts";
+import { storedChunks } from "./snapshots/stored.ts";
 
 type Batches = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;
 type Content = Pick<CapturedState, "chunks" | "logBytes">;
@@ -88,8 +89,7 @@ export async function keepLog(
   const { snapshot, currentTerm: term, lastApplied } = state;
   const { id, time, lastIncluded } = snapshot;
   async function* chunks(): AsyncGenerator<Uint8Array> {
-    for (let at = 0, chunk; (chunk = await storage.readChunk(id, at)) !== undefined; at += 1)
-      yield chunk;
+    if (lastIncluded.index > 0) yield* storedChunks(storage, id);
   }
   const moment = { index: lastIncluded.index, term, time, clusterUid: clusterUidOf(state) };
   const saved = {

@@ -2,12 +2,10 @@
 
 import { clusterTimeNow } from "../core/cluster-time.ts";
 import { has } from "../core/membership.ts";
-import { hasQuorum } from "../core/quorum.ts";
 import type { Raft } from "../core/raft.ts";
 import { configurationOf } from "../core/state.ts";
-import type { Entry, NodeId } from "../core/types.ts";
+import type { Entry } from "../core/types.ts";
 import type { Supervised } from "../interfaces/extension.ts";
-import { needsSnapshot } from "../parts/announcements.ts";
 import type { Members } from "../parts/peer-addresses.ts";
 import { keepLog } from "./backup-log.ts";
 import type { Damage } from "./repair.ts";
@@ -25,9 +23,6 @@ interface SupervisedNode<Result> {
   readonly damage: Damage;
   track(task: Promise<unknown>): void;
 }
-
-/** Time in milliseconds for which a doubt must last before a leader sends its state. See `mustSendState`. */
-const SEND_AFTER_MS = 10_000;
 
 export class Supervisor<Result> {
   /** Explains why this member answers no clients, if a doubt has lasted. Until then, their calls wait. */
@@ -74,22 +69,6 @@ export class Supervisor<Result> {
 
   get needsOperator(): boolean {
     return this.suspension !== undefined || this.#machine.needsOperator;
-  }
-
-  /** Whether this leader must send a state that is in doubt, because it can commit nothing without a follower that needs a snapshot. */
-  get mustSendState(): boolean {
-    const { state } = this.#node.raft;
-    const { leadership, now, log, options } = state;
-    if (leadership === undefined || this.suspension === undefined || this.#machine.isWrong)
-      return false;
-    const mayStore = (id: NodeId): boolean => {
-      const peer = leadership.progress.get(id);
-      if (peer === undefined) return true;
-      const silentMs = now - Math.max(peer.heardAt, leadership.startedAt);
-      return silentMs < 2 * options.electionTimeoutMs && !needsSnapshot(peer, log);
-    };
-    const hasWaited = now >= this.#doubtSince + SEND_AFTER_MS;
-    return hasWaited && !hasQuorum(configurationOf(state), mayStore);
   }
 
   get #isDeciding(): boolean {

@@ -14,7 +14,7 @@ import type { EntryId, LogIndex, StoredState, TermRun } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import { inChunks, type Storage } from "../interfaces/storage.ts";
-import { storedChunks } from "./applier.ts";
+import { storedChunks } from "./snapshots/stored.ts";
 import { entriesAfter, withEntries } from "./backup-log.ts";
 import { logBytesOf } from "../parts/first-snapshot.ts";
 import { bytesOf } from "./snapshots/taker.ts";

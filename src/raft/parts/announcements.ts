@@ -103,7 +103,6 @@ export class Announcements implements Part {
         isSilent: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
         formatVersion: (isSelf ? this.#settings : this.#node.members.introductionOf(id))
           ?.formatVersion,
-        needsSnapshot: peer !== undefined && needsSnapshot(peer, this.#state.log),
         canLead: isFit && isVoter(configuration, id),
         answer: (text) => {
           const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;
@@ -138,8 +137,4 @@ export class Announcements implements Part {
     this.#node.report({ type: "transfer", target: best.id });
     return nameOf(best.id);
   }
-}
-
-export function needsSnapshot({ mode, nextIndex }: Progress, log: RaftState["log"]): boolean {
-  return mode === "snapshot" || nextIndex <= log.compacted.index;
 }

@@ -98,10 +98,19 @@ export function firstSnapshot(
     votersOutgoing: [],
     learners: [],
   };
-  const id = `${index}-${randomHex(random)}${captured.logBytes ? LOG_MARK + captured.logBytes : ""}`;
+  const id = snapshotId(index, { random }, captured.logBytes);
   return { id, lastIncluded, time: captured.time, configuration: { index, configuration } };
 }
 
-export function logBytesOf(snapshotId: string): number {
-  return Number(snapshotId.split(LOG_MARK)[1] ?? 0);
+/** Returns a unique id for a snapshot at `index`. `logBytes` is the size of the entries with which the snapshot of a backup begins. */
+export function snapshotId(
+  index: number,
+  { random }: { readonly random: () => number },
+  logBytes = 0,
+): string {
+  return `${index}-${randomHex(random)}${logBytes ? LOG_MARK + logBytes : ""}`;
+}
+
+export function logBytesOf(id: string): number {
+  return Number(id.split(LOG_MARK)[1] ?? 0);
 }

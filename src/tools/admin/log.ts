@@ -164,7 +164,7 @@ function describeCommand(
 function plain(value: unknown): unknown {
   if (value instanceof Uint8Array) {
     const bytes = Buffer.from(value);
-    return isUtf8(bytes) && !bytes.some((byte) => byte < 32 && byte !== 0x0a)
+    return isUtf8(bytes) && !bytes.some((byte) => byte < 32 && byte !== 0x0a && byte !== 0x09)
       ? bytes.toString()
       : { hex: bytes.toString("hex") };
   }

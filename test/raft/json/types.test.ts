@@ -124,10 +124,10 @@ test("a name keeps the types of its input and its result", () => {
         },
       },
     }),
-    // @ts-expect-error The command that is due has a wrong input.
     defineState({
       ...next,
       commands: { sell: (_, __: number) => undefined },
+      // @ts-expect-error The command that is due has a wrong input.
       whileLeading: () => ["sell", "1"],
     }),
   ];

@@ -17,7 +17,7 @@ async function start(options: ReplicateOptions, round = Math.floor) {
     ...options,
     name: "savings",
     initial: { total: 0 },
-    apply: (state, years: number) => (state.total += round(1000 * 1.05 ** years)),
+    commands: { save: (state, years: number) => (state.total += round(1000 * 1.05 ** years)) },
   });
   onTestFinished(() => member.close({ timeoutMs: 1 }));
   return member;
@@ -31,7 +31,7 @@ test.each([1, 3])(
       size === 1 ? [{ data: optionsOf(1).data }] : [optionsOf(1), optionsOf(2), optionsOf(3)];
     const before = await Promise.all(all.map((options) => start(options)));
     await Promise.all(before.map((member) => member.ready()));
-    await (before.find(({ node }) => !node.isLeader) ?? before[0])?.propose(3);
+    await (before.find(({ node }) => !node.isLeader) ?? before[0])?.propose("save", 3);
 
     await Promise.all(before.map((member) => member.close()));
     const after = await Promise.all(all.map((options) => start(options, Math.ceil)));
@@ -52,7 +52,7 @@ test("a cluster of one without commands is still unused after close @slow", asyn
     start(optionsOf(3)),
   ]);
 
-  expect(await first.propose(0)).toBe(1000);
+  expect(await first.propose("save", 0)).toBe(1000);
 });
 
 test("a member that differs is not ready after a restart, until quorate repair has run @slow", async () => {
@@ -62,7 +62,7 @@ test("a member that differs is not ready after a restart, until quorate repair h
     start(optionsOf(2)),
     start(optionsOf(3), Math.ceil),
   ]);
-  await n1.propose(3);
+  await n1.propose("save", 3);
   await n3.close();
   const again = await start(optionsOf(3), Math.ceil);
   let isReady = false;
@@ -84,11 +84,11 @@ test("close gives up a slow snapshot after timeoutMs, and loses nothing @slow", 
   const texts = {
     name: "texts",
     initial: [] as string[],
-    apply: (all: string[], length: number) => all.push("a".repeat(length)),
+    commands: { add: (all: string[], length: number) => all.push("a".repeat(length)) },
   };
   const storage = memoryStorage(disk);
   const member = await replicate({ ...texts, storage, logger });
-  await member.propose(30_000_000);
+  await member.propose("add", 30_000_000);
   let staged = 0;
   // This disk needs 100 ms for a chunk.
   storage.stageChunk = (_, __, { length }) => ((staged += length), sleep(100));
@@ -106,18 +106,18 @@ test("a document with symbols, as in Automerge, is named and survives a clean re
   const { optionsOf } = await threeMembers();
   const [meta, logger] = [Symbol("meta"), new Lines()];
   const initial: { doc?: { [meta]: number } } = {};
-  const apply = (state: typeof initial, add: number) =>
-    (state.doc = { [meta]: (state.doc?.[meta] ?? 0) + add })[meta];
+  const add = (state: typeof initial, n: number) =>
+    (state.doc = { [meta]: (state.doc?.[meta] ?? 0) + n })[meta];
 
   for (const total of [1, 2]) {
     const member = await replicate({
       name: "doc",
       initial,
-      apply,
+      commands: { add },
       data: optionsOf(1).data,
       logger,
     });
-    expect(await member.propose(1)).toBe(total);
+    expect(await member.propose("add", 1)).toBe(total);
     await member.close();
   }
 
@@ -127,10 +127,10 @@ test("a document with symbols, as in Automerge, is named and survives a clean re
 test("quorate log shows commands that share an entry as text @slow", async () => {
   const { data } = (await threeMembers()).optionsOf(1);
   const member = await start({ data });
-  await Promise.all([member.propose(11), member.propose(12)]);
+  await Promise.all([member.propose("save", 11), member.propose("save", 12)]);
   await member.close();
 
   const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, "log", data]);
 
-  expect(stdout).toContain(String.raw`\n11\n12`);
+  expect(stdout).toContain(String.raw`\nsave\t11\nsave\t12`);
 });

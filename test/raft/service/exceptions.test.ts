@@ -1,24 +1,36 @@
-/** Refusals, and exceptions of `apply` on all members or on some. */
+/** Refusals, and exceptions of commands on all members or on some. */
 
 import { EventEmitter, once } from "node:events";
 import { expect, test } from "vitest";
 import { isRaftError, isRefusal, Refusal } from "../../../src/raft/index.ts";
 import { membersOf } from "./members.ts";
 
+type Done = { done: string[] };
+
 /** Returns a definition that stores these commands, and throws for all others. */
 function knowing(...known: string[]) {
-  return {
-    name: "bank",
-    initial: { done: [] },
-    apply({ done }: { done: string[] }, command: string) {
-      if (command === "overdraw") throw new Refusal("TOO_POOR", { has: 5n });
-      if (!known.includes(command)) throw new TypeError(`cannot ${command}`);
-      return done.push(command);
-    },
+  const run = ({ done }: Done, name: string): number => {
+    if (name === "overdraw") throw new Refusal("TOO_POOR", { has: 5n });
+    if (!known.includes(name)) throw new TypeError(`cannot ${name}`);
+    return done.push(name);
   };
+  return bankOf(run);
 }
 
+/** Returns a definition whose commands pass their name to `run`. */
+function bankOf<State = Done>(run: (state: State, name: string) => unknown) {
+  const names = ["pay", "freeze", "odd", "overdraw"];
+  const commands = Object.fromEntries(
+    names.map((name) => [name, (state: State) => run(state, name)]),
+  );
+  return { name: "bank", initial: { done: [] }, commands };
+}
+
+const oldly = (name: string, state: Done = { done: [] }) =>
+  (old.commands[name] ?? old.commands["odd"])?.(state);
+
 const [old, next] = [knowing("pay"), knowing("pay", "freeze")];
+type Members = Awaited<ReturnType<typeof membersOf>>;
 const FAILED = { code: "RAFT_APPLY_FAILED", outcome: "unknown" };
 
 test("a refusal reaches the caller with its code and fields, and is no error of Raft", async () => {
@@ -51,52 +63,122 @@ test("if all members throw, only those calls fail, and the cluster goes on at on
   expect(at(1).node.status().currentTerm).toBe(currentTerm);
 });
 
-test.each([1, 2])(
-  "members that throw answer nothing and outvote nobody until fitting code heals them, if n%i leads @slow",
-  async (leader) => {
-    const { at, settle, clock, read, propose, lead, deploy } = await membersOf(next, old, old);
-    await lead(leader);
+test("followers that throw answer nothing, and do not outvote their leader, until fitting code heals them @slow", async () => {
+  const { at, settle, clock, read, propose, deploy } = await membersOf(next, old, old);
 
-    expect(await propose(3, "freeze")).toBe(1);
+  expect(await propose(3, "freeze")).toBe(1);
 
-    await expect(read(2)).rejects.toThrow(/n2 answers no clients.*cannot freeze/);
-    await expect(settle(at(3).read(undefined, { consistency: "local" }))).rejects.toThrow(
-      "same code",
-    );
-    await expect(settle(at(3).ready({ timeoutMs: 100 }))).rejects.toThrow("cannot freeze");
-    for (const _ of [1, 2]) await settle(at(1).node.verify());
-    await expect(propose(1, "odd")).rejects.toMatchObject(FAILED);
-    await clock.advance(1000);
-    expect(await propose(1, "pay")).toBe(2);
-    await deploy(next, 2, 3);
-    for (const n of [1, 2, 3]) expect(await read(n)).toEqual({ done: ["freeze", "pay"] });
+  await expect(read(2)).rejects.toThrow(/n2 answers no clients.*cannot freeze/);
+  await expect(settle(at(3).read(undefined, { consistency: "local" }))).rejects.toThrow(
+    "quorate repair n3 --from n1",
+  );
+  await expect(settle(at(3).ready({ timeoutMs: 100 }))).rejects.toThrow("cannot freeze");
+  for (const _ of [1, 2]) await settle(at(1).node.verify());
+  await expect(propose(1, "odd")).rejects.toMatchObject(FAILED);
+  await clock.advance(1000);
+  expect(await propose(1, "pay")).toBe(2);
+  await deploy(next, 2, 3);
+  for (const n of [1, 2, 3]) expect(await read(n)).toEqual({ done: ["freeze", "pay"] });
+});
+
+test("a majority that has thrown never gives up a command whose leader is gone @slow", async () => {
+  const { at, clock, read, propose, start, waitingFor, deploy } = await membersOf(next, old, old);
+  await propose(1, "freeze");
+  await at(1).kill();
+
+  await clock.advance(120_000);
+  expect(waitingFor(2)).toContain("n1 was the leader, and may have acknowledged that command");
+  await start(1, old);
+  await clock.advance(120_000);
+  expect(waitingFor(1)).toContain("Start n1 with the code that it ran before");
+
+  await at(1).close();
+  await start(1, next);
+  await deploy(next, 2, 3);
+  for (const n of [1, 2, 3]) expect(await read(n)).toEqual({ done: ["freeze"] });
+});
+
+test("a command that a later leader has applied is not given up, although its own leader has thrown @slow", async () => {
+  const { at, clock, propose, start, waitingFor } = await membersOf(old, next, old);
+  await at(3).kill();
+  expect(await propose(1, "freeze")).toBe(1);
+
+  await start(3, old);
+  await at(2).kill();
+  await clock.advance(60_000);
+
+  expect(waitingFor(1)).toContain("n2 was the leader");
+});
+
+test.each([
+  ["is down", (cluster: Members) => cluster.at(3).kill()],
+  ["has other code", (cluster: Members) => cluster.deploy(next, 3)],
+])(
+  "an exception of the leader and a follower holds nothing up if the third member %s",
+  async (_, prepare) => {
+    const cluster = await membersOf(old, old, old);
+    await prepare(cluster);
+    await cluster.lead(1);
+    const startedAt = cluster.clock.now();
+
+    await expect(cluster.propose(2, "freeze")).rejects.toMatchObject(FAILED);
+
+    expect(await cluster.propose(2, "pay")).toBe(1);
+    expect(cluster.clock.now() - startedAt).toBeLessThan(100);
   },
 );
 
-test("a majority that threw goes on after 10 s without the member that did not @slow", async () => {
-  const { at, settle, clock, read, propose, start } = await membersOf(next, old, old);
-  await propose(1, "freeze");
-  await clock.advance(3000);
-  await at(1).kill();
-  const killedAt = clock.now();
+test("a member that was right needs no operator after two others had a typo @slow", async () => {
+  const typo = knowing();
+  const { propose, deploy, read } = await membersOf(typo, typo, old);
+  await expect(propose(1, "pay")).rejects.toMatchObject(FAILED);
 
-  expect(await propose(2, "pay", { timeoutMs: 20_000 })).toBe(1);
+  await deploy(old, 1, 2);
 
-  expect(clock.now() - killedAt).toSatisfy((ms: number) => ms >= 10_000 && ms < 13_000);
-  await expect(propose(2, "odd", { timeoutMs: 200 })).rejects.toMatchObject(FAILED);
-  await settle((await start(1, next)).ready());
-  expect(await read(1)).toEqual({ done: ["pay"] });
+  expect(await propose(3, "pay")).toBe(1);
+  for (const n of [1, 2, 3]) expect(await read(n)).toEqual({ done: ["pay"] });
 });
 
-test("a rollback of the only member that did not throw lets the others go on @slow", async () => {
-  const { clock, read, propose, deploy } = await membersOf(next, old, old);
-  await propose(1, "freeze");
-  await clock.advance(1000);
+test("a leader that stops or is removed leaves no exception open @slow", async () => {
+  const { at, clock, settle, propose, deploy, lead } = await membersOf(old, old, old);
+  const flood = (): void => {
+    void at(3)
+      .propose("odd")
+      .catch(() => undefined);
+    clock.setTimer(1, flood);
+  };
+  flood();
 
   await deploy(old, 1);
+  await lead(2);
+  void at(2)
+    .node.changeMembers({ remove: ["n2"] })
+    .catch(() => undefined);
+  await settle(
+    once(at(2).node.on("error", () => undefined) as never, "stopped").catch(() => undefined),
+  );
 
-  expect(await propose(2, "pay")).toBe(1);
-  for (const n of [1, 2, 3]) expect(await read(n)).toEqual({ done: ["pay"] });
+  expect(await propose(1, "pay")).toBe(1);
+});
+
+test("an operator's word waits for the copy of the log @slow", async () => {
+  const { at, clock, propose, start, waitingFor, storageOf } = await membersOf(next);
+  await propose(1, "freeze");
+  await at(1).kill();
+  await start(1, old);
+  await clock.advance(2000);
+  const [, acceptFailure] = /QUORATE_ACCEPT_FAILURE=(\S+)/.exec(waitingFor(1) ?? "") ?? [];
+  await at(1).kill();
+
+  await start(1, { ...old, acceptFailure });
+  storageOf(1).keepAside = () => Promise.reject(new Error("the disk is full"));
+  await clock.advance(30_000);
+  expect(at(1).logger.text).toContain("cannot copy its log: the disk is full");
+  expect(waitingFor(1)).toContain("answers no clients");
+
+  storageOf(1).keepAside = async () => "here";
+  expect(await propose(1, "pay", undefined, { timeoutMs: 20_000 })).toBe(1);
+  expect(at(1).logger.text).toContain("A copy of the log is in here");
 });
 
 test("a repair heals a member that has thrown @slow", async () => {
@@ -112,7 +194,7 @@ test("a repair heals a member that has thrown @slow", async () => {
 test("an exception is confirmed although the only other member needs a snapshot @slow", async () => {
   const { at, clock, read, propose, start, network } = await membersOf(old, old, old);
   await at(3).kill();
-  await expect(propose(1, "odd", { timeoutMs: 20_000 })).rejects.toMatchObject(FAILED);
+  await expect(propose(1, "odd", undefined, { timeoutMs: 20_000 })).rejects.toMatchObject(FAILED);
   const carry = network.carry.bind(network);
   network.carry = (sender, message) => {
     if (message.type !== "Announcement" || !message.from.startsWith("n2")) carry(sender, message);
@@ -125,7 +207,7 @@ test("an exception is confirmed although the only other member needs a snapshot 
   await at(2).kill();
   await start(3, old);
 
-  expect(await propose(1, "pay", { timeoutMs: 30_000 })).toBe(1);
+  expect(await propose(1, "pay", undefined, { timeoutMs: 30_000 })).toBe(1);
   expect(await read(3)).toEqual({ done: ["pay"] });
 });
 
@@ -147,19 +229,16 @@ test("a subclass of Refusal with a name of its own is a refusal, too", async () 
   class Taken extends Refusal {
     override readonly name = "Taken";
   }
-  const apply = () => {
+  const taken = bankOf(() => {
     throw new Taken("TAKEN");
-  };
-  const { propose } = await membersOf({ ...old, apply });
+  });
+  const { propose } = await membersOf(taken);
 
   await expect(propose(1, "pay")).rejects.toMatchObject({ code: "TAKEN" });
 });
 
-const saying = (text: string) => ({
-  ...old,
-  apply: (state: { done: string[] }, command: string) =>
-    `${old.apply(state, command === "pay" ? command : text)} ${text}`,
-});
+const saying = (text: string) =>
+  bankOf((state, name) => `${String(oldly(name === "pay" ? name : text, state))} ${text}`);
 
 test("members agree although their messages and results differ", async () => {
   const { at, settle, propose } = await membersOf(saying("a"), saying("b"));
@@ -199,47 +278,51 @@ test("a lone member that is killed before its snapshot refuses a fix, until that
 
   await start(1, next);
 
-  await expect(read(1)).rejects.toThrow(/as previous.*If another member answers/);
+  await expect(read(1)).rejects.toThrow(/needs a new version.*code that it ran before/);
   await deploy({ ...next, version: 2, previous: old }, 1);
   expect(await read(1)).toEqual({ done: [] });
 });
 
 const reducer = (state: { users: number }, add: number) =>
   Object.freeze(add === 0 ? state : { users: state.users + add });
-const calling = (apply: typeof reducer) => ({ name: "users", initial: { users: 0 }, apply });
+const calling = (add: typeof reducer) => ({
+  name: "users",
+  initial: { users: 0 },
+  commands: { add },
+});
 
 test("the log says how to call a reducer that freezes an unchanged state", async () => {
   const plain = calling((state, add) => Object.assign(state, reducer(state, add)));
   const { at, propose, deploy } = await membersOf(plain, plain, plain);
 
-  await expect(propose(1, 0)).rejects.toMatchObject(FAILED);
+  await expect(propose(1, "add", 0)).rejects.toMatchObject(FAILED);
 
-  expect(at(1).logger.text).toContain("reducer({ ...state }, command)");
+  expect(at(1).logger.text).toContain("reducer({ ...state }, action)");
   await deploy(plain, 3);
-  expect(await propose(3, 1)).toEqual({ users: 1 });
+  expect(await propose(3, "add", 1)).toEqual({ users: 1 });
   await deploy(
     calling((state, add) => Object.assign(state, reducer({ ...state }, add))),
     1,
     2,
     3,
   );
-  expect(await propose(1, 0)).toEqual({ users: 1 });
+  expect(await propose(1, "add", 0)).toEqual({ users: 1 });
 });
 
 const revoked = Proxy.revocable({}, {});
 revoked.revoke();
 const unreadable = (field: string) =>
-  Object.defineProperty(new Error("odd"), field, { get: () => old.apply({ done: [] }, field) });
+  Object.defineProperty(new Error("odd"), field, { get: () => oldly(field) });
 
 test.each([
   ["a revoked draft of immer", () => revoked.proxy],
   ["an error whose message throws", () => unreadable("message")],
   ["an error whose stack throws", () => unreadable("stack")],
-])("the cluster goes on after apply or upgrade has thrown %s", async (_, make) => {
+])("the cluster goes on after a command or upgrade has thrown %s", async (_, make) => {
   const fail = () => {
     throw make();
   };
-  const v1 = { ...old, apply: (__: object, command: string) => command === "pay" || fail() };
+  const v1 = bankOf((__, name) => name === "pay" || fail());
   const { propose, deploy, waitingFor } = await membersOf(v1);
 
   await expect(propose(1, "odd")).rejects.toMatchObject(FAILED);
@@ -257,10 +340,8 @@ class Tally {
 }
 const upgrade = () => ({ tally: new Tally() });
 const tallying = {
-  name: "tally",
+  ...bankOf((state: { tally?: Tally }, name) => oldly(name) && (state.tally ??= new Tally()).add()),
   initial: {},
-  apply: (state: { tally?: Tally }, command: string) =>
-    old.apply({ done: [] }, command) && (state.tally ??= new Tally()).add(),
 };
 
 test.each(["an exception", "a switch"])(
@@ -281,3 +362,16 @@ test.each(["an exception", "a switch"])(
     expect(await propose(1, "pay")).toBe(3);
   },
 );
+
+test("a repair of a member with a class instance keeps its log instead of its state @slow", async () => {
+  const plain = { ...bankOf(() => 1), initial: {} };
+  const { at, propose, settle, clock, storageOf, read } = await membersOf(plain, plain, tallying);
+  await propose(1, "pay");
+  await clock.advance(1000);
+  storageOf(3).keepAside = async ({ logBytes }) => `${logBytes} bytes of log`;
+
+  const { kept } = await settle(at(3).node.repair({ from: ["n1"] }));
+
+  expect(kept).toMatch(/^[1-9]\d* bytes/);
+  expect(await read(3)).toEqual({});
+});

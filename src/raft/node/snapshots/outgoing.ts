@@ -29,8 +29,9 @@ import type { Timer } from "../../interfaces/clock.ts";
 import { atLimit } from "../../util/bounds.ts";
 import type { Settings } from "../options.ts";
 import type { SnapshotHost } from "./host.ts";
-import type { StoredSnapshots } from "./stored.ts";
-import { snapshotChunks, snapshotId, type SnapshotTaker } from "./taker.ts";
+import { storedChunks, type StoredSnapshots } from "./stored.ts";
+import { logBytesOf, snapshotId } from "../../parts/first-snapshot.ts";
+import { snapshotChunks, type SnapshotTaker } from "./taker.ts";
 
 /** Compaction keeps the entries that a follower needs after a snapshot, until the log has grown by this many times the snapshot's size. */
 const MAX_KEPT_SIZES = 4;
@@ -107,10 +108,26 @@ export class Outgoing {
   onIdle(): void {
     // An intact member should send its state.
     if (this.#suspectFiles > 0 || this.#node.damage.mayHandOver) return;
-    if (this.#settings.extension.supervised?.unfit !== undefined) return;
-    for (const transfer of this.#transfers.values())
-      if (transfer.sender === undefined && !transfer.isPostponed)
-        this.#capture(transfer, this.#describe());
+    const { state } = this.#node;
+    for (const transfer of this.#transfers.values()) {
+      if (transfer.sender !== undefined || transfer.isPostponed) continue;
+      if (!this.#isUnsendable) this.#capture(transfer, this.#describe());
+      else if (transfer.request !== undefined && this.#source.stored.isSaved(0)) {
+        const { id, lastIncluded } = state.snapshot;
+        // A receiver takes equal ids for one transfer.
+        const own = snapshotId(lastIncluded.index, this.#settings, logBytesOf(id));
+        this.#capture(transfer, { ...state.snapshot, id: own }, id);
+      }
+    }
+  }
+
+  /**
+   * Whether the state of a definition is in doubt, or a snapshot would change it. A follower then gets the stored snapshot, and applies the
+   * log after it with its own code.
+   */
+  get #isUnsendable(): boolean {
+    const { doubt, unfit } = this.#settings.extension.supervised ?? {};
+    return (doubt ?? unfit) !== undefined;
   }
 
   onChunkResponse(message: SnapshotChunkResponse): void {
@@ -176,14 +193,13 @@ export class Outgoing {
     this.#transfers.set(peer, transfer);
     former?.sender?.end(false);
     // A member whose state is lost or wrong has nothing to send.
-    if (
-      !isPostponed &&
-      (this.#source.waitingFor !== undefined || (!isChosen && this.#node.isStateWithheld))
-    )
-      this.#end(transfer);
+    const sendsStored =
+      request !== undefined && this.#isUnsendable && !this.#node.parts.verifier.differs;
+    const isWithheld = this.#node.isStateWithheld && !isChosen && !sendsStored;
+    if (!isPostponed && (this.#source.waitingFor !== undefined || isWithheld)) this.#end(transfer);
   }
 
-  #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined): void {
+  #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined, storedId?: string): void {
     if (snapshot === undefined) return this.#end(transfer);
     const { peer, term, request } = transfer;
     const { files: own } = this.#settings.extension;
@@ -191,7 +207,7 @@ export class Outgoing {
     // A compaction can have hidden the damage, but a record has a checksum of its own.
     const files = mayUseFiles && !this.#node.damage.isFound && own?.isLarge ? own : undefined;
     const onEnd = (delivered: boolean): void => this.#onEnd(transfer, delivered);
-    const addressed = { peer, term, snapshot, files, onEnd };
+    const addressed = { peer, term, snapshot, files, storedId, onEnd };
     const sender = new SnapshotSender(this.#settings, this.#node, addressed);
     transfer.sender = sender;
     sender.expectedBytes = this.#settings.storage.snapshotBytes?.(this.#source.stored.current) ?? 0;
@@ -236,6 +252,8 @@ interface Addressed {
   readonly snapshot: SnapshotMeta;
   /** Set to send these instead of the snapshot of the state machine. */
   readonly files: StateFiles | undefined;
+  /** Set to send this stored snapshot instead. */
+  readonly storedId: string | undefined;
   /** Called once, when the member has everything or the sender has given up. */
   readonly onEnd: (delivered: boolean) => void;
 }
@@ -298,8 +316,10 @@ class SnapshotSender {
     this.#patienceMs = settings.raft.electionTimeoutMs;
     const { stateMachine, bounds } = settings;
     this.#pieceBytes = bounds.pieceBytes;
-    const { files } = addressed;
-    const source = files === undefined ? stateMachine : { snapshot: () => this.#read(files) };
+    const { files, storedId } = addressed;
+    let source: Pick<typeof stateMachine, "snapshot"> = stateMachine;
+    if (files !== undefined) source = { snapshot: () => this.#read(files) };
+    else if (storedId !== undefined) source = { snapshot: () => this.#readStored(storedId) };
     const wish = { isWanted: () => !this.#ended, abandon: () => this.end(false) };
     this.#chunks = snapshotChunks(source, this.index, wish, bounds.chunkBytes);
     node.track(node.applier.capture(() => this.#fillWindow(), files !== undefined));
@@ -348,6 +368,16 @@ class SnapshotSender {
         this.#settings.logger.warn(`cannot send the files of its state: ${messageOf(error)}`);
       this.needsRecords = true;
       this.end(false);
+    }
+  }
+
+  /** Gives up if a later snapshot replaces this one, whose missing chunks would look like its end. */
+  async *#readStored(id: string): AsyncGenerator<Uint8Array> {
+    const isReplaced = (): boolean => this.#node.state.snapshot.id !== id;
+    try {
+      yield* storedChunks(this.#settings.storage, id);
+    } finally {
+      if (isReplaced()) this.end(false);
     }
   }
 

@@ -11,6 +11,8 @@
  */
 
 import type { LogIndex } from "../../core/types.ts";
+import { RaftError, rejection } from "../../errors.ts";
+import type { Storage } from "../../interfaces/storage.ts";
 import type { Settings } from "../options.ts";
 import type { SnapshotHost } from "./host.ts";
 
@@ -94,5 +96,32 @@ export class StoredSnapshots {
     const { extension, storage } = this.#settings;
     this.#node.track(storage.dropSnapshot(id));
     if (extension.files !== undefined) this.#node.track(extension.files.drop(id));
+  }
+}
+
+/** Reads the chunks of a snapshot. An empty state is stored as one empty chunk, which is left out here. */
+export async function* storedChunks(
+  storage: Storage,
+  id: string,
+  isStopped?: () => boolean,
+  onFailure?: (cause: unknown) => void,
+  progress?: { add(bytes: number): void },
+): AsyncGenerator<Uint8Array> {
+  for (let chunk = 0; ; chunk += 1) {
+    let bytes: Uint8Array | undefined;
+    try {
+      if (isStopped?.() === true) throw rejection("RAFT_STOPPED", "this node has stopped");
+      bytes = await storage.readChunk(id, chunk);
+      if (bytes === undefined && chunk === 0) {
+        const text = `snapshot ${id} has no content, because a durable state machine has kept it`;
+        throw new RaftError("RAFT_CORRUPT", text);
+      }
+    } catch (cause) {
+      onFailure?.(cause);
+      throw cause;
+    }
+    if (bytes === undefined) return;
+    progress?.add(bytes.length);
+    if (bytes.length > 0) yield bytes;
   }
 }

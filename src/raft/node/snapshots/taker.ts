@@ -9,7 +9,7 @@ import type { Entry, LogIndex } from "../../core/types.ts";
 import { Unserializable } from "../../interfaces/extension.ts";
 import type { DurableState, StateMachine } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
-import { randomHex } from "../../util/random.ts";
+import { snapshotId } from "../../parts/first-snapshot.ts";
 import { isFull } from "../../parts/disk-space.ts";
 import type { Settings, SnapshotPolicy } from "../options.ts";
 import { atLimit } from "../../util/bounds.ts";
@@ -53,11 +53,6 @@ type SnapshotTaken = Extract<Input, { readonly type: "snapshotTaken" }>;
 interface Taking {
   /** Becomes false when the snapshot is abandoned. */
   isWanted: boolean;
-}
-
-/** Returns a unique id for a snapshot at `index`. */
-export function snapshotId(index: LogIndex, { random }: Pick<Settings, "random">): string {
-  return `${index}-${randomHex(random)}`;
 }
 
 /**

@@ -1,0 +1,44 @@
+/** With the same code everywhere, a cluster recovers from kills without an operator, although some commands throw. */
+
+import { expect, test } from "vitest";
+import { banksOf } from "./banks.ts";
+
+async function survives(size: number, kills: number): Promise<void> {
+  const banks = await banksOf(Array.from({ length: size }, () => "right" as const));
+  const booked: number[] = [];
+  let sent = 0;
+  for (let round = 0; round < kills; round += 1) {
+    const killAt = sent + 300 + ((37 * round) % 100);
+    let killed: Promise<unknown> | undefined;
+    const load = async (caller: number): Promise<void> => {
+      const bank = banks.at(1 + (caller % size));
+      while (killed === undefined) {
+        const id = (sent += 1);
+        if (id === killAt) killed = banks.killAll();
+        // One command in a hundred throws, and one is refused.
+        const call = [["fail"], ["deposit", -1]][id % 100];
+        await bank.propose(...(call ?? ["book", id])).then(
+          () => booked.push(id),
+          () => undefined,
+        );
+      }
+    };
+    await Promise.all(Array.from({ length: 48 }, (_, caller) => load(caller)));
+    await killed;
+
+    for (const bank of await banks.startAll("right"))
+      expect(await bank.ask("missing", booked)).toEqual([]);
+  }
+  expect(booked.length).toBeGreaterThan(200 * kills);
+}
+
+test.each([1, 3])(
+  "%i members recover from 3 kills of all (only Linux: it has a boot id) @slow",
+  (size) => survives(size, 3),
+);
+
+test.each([1, 3])(
+  "%i members recover from 100 kills of all (only Linux: it has a boot id) @nightly",
+  (size) => survives(size, 100),
+  900_000,
+);
