@@ -212,7 +212,7 @@ test.each([
       await banks.killAll();
       const refusing = await banks.start(1, "refusing");
       expect(await refusing.total()).toBe(0);
-      for (const __ of [1, 2]) await banks.run("verify");
+      await repeat(2, () => banks.run("verify"));
       expect(await refusing.status()).toMatchObject({
         snapshotIndex: 0,
         verification: { outcome: "equal" },

@@ -23,7 +23,8 @@ export async function startBank(code: Code, options: object, env: NodeJS.Process
     silent: true,
   });
   let [log, count] = ["", 0];
-  child.stderr?.on("data", (text) => ((log += String(text)), console.log(String(text).trimEnd())));
+  child.stderr?.on("data", (text) => (log += String(text)));
+  child.stderr?.pipe(process.stderr, { end: false });
   const exited = once(child, "close");
   const kill = async () => void (child.kill("SIGKILL"), await exited);
   onTestFinished(kill);

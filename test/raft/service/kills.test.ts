@@ -3,7 +3,9 @@
 import { expect, test } from "vitest";
 import { banksOf } from "./banks.ts";
 
-async function survives(size: number, kills: number): Promise<void> {
+/** Resolves with the acknowledged commands that a member lacks after a kill. */
+async function lostIn(size: number, kills: number): Promise<unknown[]> {
+  const lost: unknown[] = [];
   const banks = await banksOf(Array.from({ length: size }, () => "right" as const));
   const booked: number[] = [];
   let sent = 0;
