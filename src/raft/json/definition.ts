@@ -112,7 +112,7 @@ type Run<State, Input> = (state: NoInfer<State>, input: Input, info: CommandInfo
 type Parsed<Schema> = Schema extends StandardSchema ? OutputOf<Schema> : never;
 
 /** The input that a caller passes to a command. */
-export type CommandInput<Command> = Command extends { readonly input: StandardSchema }
+type CommandInput<Command> = Command extends { readonly input: StandardSchema }
   ? InputOf<Command["input"]>
   : RunInput<Command>;
 
@@ -174,6 +174,7 @@ type Changed<Commands, Before> = {
 
 /** Compares by identity. Assignability would miss an optional field, and a mapped type overflows on a recursive schema. */
 type Same<A, B> =
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters
   (<X>() => X extends Voidless<A> ? 1 : 2) extends <X>() => X extends Voidless<B> ? 1 : 2
     ? true
     : false;

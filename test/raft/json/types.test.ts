@@ -1,4 +1,5 @@
 /** The types of named commands. The compiler checks this file; the functions with calls never run. */
+/* oxlint-disable unicorn/consistent-function-scoping, no-unused-vars */
 
 import { expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";

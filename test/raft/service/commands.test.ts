@@ -172,6 +172,8 @@ test("both imports with replicate have the same Refusal, isRefusal and defineSta
   expect(main).toMatchObject({ Refusal, isRefusal, defineState });
 });
 
+const tcp = (token: string): ClientLink => new TcpClientLink({ secret: token });
+
 test("remote clients send raw inputs, and only members send parsed ones @slow", async () => {
   const till = defineState({
     name: "till",
@@ -194,7 +196,6 @@ test("remote clients send raw inputs, and only members send parsed ones @slow", 
   for (const member of members) onTestFinished(() => member.close({ timeoutMs: 1 }));
   await Promise.all(members.map(({ ready }) => ready()));
   const follower = addressOf(1 + members.findIndex(({ node }) => !node.isLeader));
-  const tcp = (token: string): ClientLink => new TcpClientLink({ secret: token });
   /** The follower passes these calls on, and must not lend them its role. */
   const onlyToFollower = (link: ClientLink): ClientLink => ({
     connect: (address, ...rest) =>

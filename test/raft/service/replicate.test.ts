@@ -162,7 +162,10 @@ test("a member whose disk fails ends its calls and fails its health check", asyn
 test.each<[object, string]>([
   [{ commands: { add: async () => 1 } }, "commands.add must be a function without async"],
   [{ commands: { add: { input: z.int(), run: async () => 1 } } }, "commands.add.run must be"],
-  [{ commands: { add: { input: z.int().safeParse, run: () => 1 } } }, "a Standard Schema"],
+  [
+    { commands: { add: { input: (input: unknown) => z.int().safeParse(input), run: () => 1 } } },
+    "a Standard Schema",
+  ],
   [{ commands: { add: { run: () => 1 } } }, "commands.add.input must be"],
   [{ commands: { "a\tb": () => 1 } }, "without control characters"],
   [{ commands: { ["a".repeat(129)]: () => 1 } }, "1 to 128 characters"],

@@ -133,10 +133,11 @@ test.each<[string, (state: Record<string, unknown>) => unknown]>([
 test("a name of both versions never fails because of the switch, and each call counts once @slow", async () => {
   const { at, settle, read, deploy, clock } = await membersOf(v1, v1, v1);
   await deploy(v2, 1, 2);
-  let isOver = false;
+  const end = new AbortController();
   const totals: unknown[] = [];
   const selling = [1, 2, 1, 2, 1, 2].map(async (n, position) => {
-    for (; !isOver; await pause(clock, 1 + position)) totals.push(await at(n).propose("sell", 1));
+    for (; !end.signal.aborted; await pause(clock, 1 + position))
+      totals.push(await at(n).propose("sell", 1));
   });
   await clock.advance(20);
   const before = totals.length;
@@ -144,11 +145,11 @@ test("a name of both versions never fails because of the switch, and each call c
   await deploy(v2, 3);
   await settle(at(1).waitForVersion(2));
   await clock.advance(20);
-  isOver = true;
+  end.abort();
 
   await settle(Promise.all(selling));
   expect(before).toBeGreaterThan(0);
-  expect(new Set(totals)).toEqual(new Set(totals.map((_, at) => at + 1)));
+  expect(new Set(totals)).toEqual(new Set(totals.map((_, position) => position + 1)));
   expect(await read(3)).toEqual({ cents: 100 * totals.length });
 });
 

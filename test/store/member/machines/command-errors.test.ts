@@ -173,9 +173,10 @@ test.each(REFUSALS)(
   },
 );
 
+const wide = (value: unknown) =>
+  Object.fromEntries(Array.from({ length: 30 }, (_, at) => [at, value]));
+
 test("store rule 173: a refusal whose fields are too large is still recognized, and a lookalike is not", async () => {
-  const wide = (value: unknown) =>
-    Object.fromEntries(Array.from({ length: 30 }, (_, at) => [at, value]));
   const lookalike = { name: "Refusal", code: "TAKEN", fields: {} };
 
   const large = await errorsOf(() => {
