@@ -12,10 +12,8 @@ import { format, isObject } from "../util/check-options.ts";
 import { isRefusal, Refusal } from "../util/refusal.ts";
 import { fromText, toText } from "./values.ts";
 
-declare const CALL: unique symbol;
-
-/** The bytes of a command for a definition. The `CALL` property carries the types of its name and input, and does not exist at runtime. */
-export type JsonCommand<Call> = Uint8Array & { readonly [CALL]: Call };
+/** The bytes of a command for a definition. The property `~call` carries the types of its name and input, and does not exist at runtime. */
+export type JsonCommand<Call> = Uint8Array & { readonly "~call": Call };
 
 /**
  * Encodes a command for `RaftClient.propose` or `RaftNode.propose`. The leader parses `input` with the command's schema. Pass the result
