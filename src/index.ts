@@ -20,6 +20,9 @@ export const replicate = (async (options: raft.ReplicateOptions): Promise<unknow
   }
 }) as typeof raft.replicate;
 
+/** Returns its argument, with the types that `replicate` would infer. This is `defineState` of `quorate/raft`, which a client need not load. */
+export const defineState = ((definition: object) => definition) as typeof raft.defineState;
+
 export type { CacheOptions, Cache } from "./store/client/cache.ts";
 export type { GetResult } from "./store/client/calls.ts";
 export type { Client, ClientOptions } from "./store/client/client.ts";
@@ -144,7 +147,6 @@ export { valueToJson } from "./store/protocol/values.ts";
 export type { StandardSchema } from "./raft/util/schemas.ts";
 export type { PlainValue, Plain } from "./store/protocol/values.ts";
 
-export { defineState } from "./raft/json/definition.ts";
 export { isRefusal, Refusal } from "./raft/util/refusal.ts";
 export type { CallOptions, ReadOptions } from "./raft/client/options.ts";
 export type { LogIndex } from "./raft/core/types.ts";

@@ -20,8 +20,7 @@ import type { QueueOf } from "./define-queue.ts";
 import type { JobOptions, MessageOptions, SendSignal } from "./job-arguments.ts";
 import type { Plain, PlainResult, Writable } from "./plain-types.ts";
 import type { Parse, StandardSchema } from "../../raft/util/schemas.ts";
-import { parserOf } from "./schemas.ts";
-import type { Migration, RowType } from "./rows.ts";
+import { parserOf, type Migration, type RowType } from "./rows.ts";
 
 declare const VALUE: unique symbol;
 

@@ -3,7 +3,7 @@
 import { throwIfInvalid } from "../../raft/util/check-options.ts";
 import { queueRule } from "./job-operations.ts";
 import type { Plain, PlainResult } from "./plain-types.ts";
-import { parserOf } from "./schemas.ts";
+import { parserOf } from "./rows.ts";
 import type { InputOf, OutputOf, Parse, StandardSchema } from "../../raft/util/schemas.ts";
 
 declare const DATA: unique symbol;

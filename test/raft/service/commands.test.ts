@@ -168,8 +168,11 @@ test.each<unknown>(["", "a\tb", "a\nb", "\ud800", "a".repeat(129), 5, undefined,
   },
 );
 
-test("both imports with replicate have the same Refusal, isRefusal and defineState", () => {
-  expect(main).toMatchObject({ Refusal, isRefusal, defineState });
+test("both imports with replicate have the same Refusal and isRefusal, and a defineState", () => {
+  const definition = { name: "empty", initial: {}, commands: {} };
+
+  expect(main).toMatchObject({ Refusal, isRefusal });
+  expect(main.defineState(definition)).toBe(definition);
 });
 
 const tcp = (token: string): ClientLink => new TcpClientLink({ secret: token });

@@ -9,10 +9,10 @@ import { defineMachine, table, type StandardSchema } from "../../../src/index.ts
 import {
   inspectRow,
   MISFIT_ADVICE,
+  parserOf,
   readRow,
   rowToStore,
 } from "../../../src/store/protocol/rows.ts";
-import { parserOf } from "../../../src/store/protocol/schemas.ts";
 import { fromStored, toStored } from "../../../src/store/protocol/values.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 
