@@ -159,14 +159,17 @@ test("a read gets a new root after a snapshot has replaced the state", async () 
   expect(target.read(({ total }) => total)).toBe(5);
 });
 
-test.each([{}, [], new Map()])("a root without fields is not copied for a read: %o", (initial) => {
-  let changed: object | undefined;
-  const machine = member<object>(initial, (state) => void (changed = state));
+test.each([{}, [], new Map()])(
+  "a root without fields is not copied for a read, case %#",
+  (initial) => {
+    let changed: object | undefined;
+    const machine = member<object>(initial, (state) => void (changed = state));
 
-  machine.run();
+    machine.run();
 
-  expect(machine.read((state) => state === changed)).toBe(true);
-});
+    expect(machine.read((state) => state === changed)).toBe(true);
+  },
+);
 
 test("a very large result causes one warning, whose advice avoids it", () => {
   const returning = member({ rows: rowsOf(10_000) }, (state) => state.rows.set(0, { id: 0 }));
