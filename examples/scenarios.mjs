@@ -7,15 +7,14 @@ import { scenario } from "quorate/sim";
 const bank = {
   name: "bank",
   initial: { total: 0 },
-  apply: (state, { amount }) => (state.total += amount),
+  commands: { deposit: (state, amount) => (state.total += amount) },
 };
-const deposit = (amount) => ({ amount });
 
 await scenario({ machine: bank, members: 3 }, async (cluster) => {
   const old = await cluster.leader();
   cluster.isolate(old);
-  const lost = old.propose(deposit(5)).catch(() => "lost");
-  await (await cluster.leader({ except: old })).propose(deposit(7));
+  const lost = old.propose("deposit", 5).catch(() => "lost");
+  await (await cluster.leader({ except: old })).propose("deposit", 7);
   await cluster.crash(old); // loses what was not synced
   cluster.heal();
   await cluster.restart(old);
@@ -29,7 +28,7 @@ const total = (state) => state.total;
 await scenario({ machine: bank }, async (cluster) => {
   const old = await cluster.leader();
   cluster.isolate(old);
-  await (await cluster.leader({ except: old })).propose(deposit(7));
+  await (await cluster.leader({ except: old })).propose("deposit", 7);
   assert.equal(await old.read(total, { consistency: "local" }), 0);
   await assert.rejects(old.read(total), { code: "RAFT_NOT_LEADER" });
 });
@@ -43,13 +42,13 @@ await scenario({ machine: bank, members: 5, tuning }, async (cluster) => {
 
   // (a) s1 copies a deposit only to s2.
   const s1 = await cluster.leader();
-  await s1.propose(deposit(0));
+  await s1.propose("deposit", 0);
   await cluster.advance(100);
   const [s2, ...rest] = cluster.members.filter((member) => member !== s1);
   const before = s1.status().lastIndex;
   const hasDeposit = (member) => member.status().lastIndex > before;
   cluster.isolate(s1, s2);
-  const outcome = s1.propose(deposit(5)).catch((error) => error.outcome);
+  const outcome = s1.propose("deposit", 5).catch((error) => error.outcome);
   await cluster.advance(20);
   assert(hasDeposit(s2));
   await cluster.crash(s1);

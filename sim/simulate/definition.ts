@@ -1,21 +1,28 @@
-// @ts-nocheck
 /** Lets `simulate` take the definition of `replicate`, with the same calls. */
 
+import { isRaftError } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
-import { jsonCommand } from "../../src/raft/json/commands.ts";
-import { definitionRules, REQUIRED } from "../../src/raft/json/definition.ts";
+import { resultFrom } from "../../src/raft/json/commands.ts";
+import { definitionRules, REQUIRED, versionsOf } from "../../src/raft/json/definition.ts";
 import type {
+  AllCommands,
   AnyDefinition,
+  CallArguments,
+  CheckedDefinition,
   CommandInfo,
-  Definition,
-  TypesOf,
+  CommandResult,
+  CommandsOf,
+  StatesOf,
 } from "../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../src/raft/json/json-state.ts";
 import type { DeepReadonly } from "../../src/raft/json/values.ts";
 import type { NodeReadOptions } from "../../src/raft/node/call.ts";
-import { group, isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";
+import { callRules, checkOptions, group } from "../../src/raft/util/check-options.ts";
+import { isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";
+import { NamedCall } from "./operation.ts";
 import type { CustomOptions, SimulatedClient, SimulateOptions } from "./options.ts";
-import type { DefinitionChecks } from "./state-machine/definition-checks.ts";
+import { raftErrorIn } from "./planned-calls.ts";
+import type { Calls } from "./state-machine/workload.ts";
 
 /**
  * Options of `simulate` for the definition of `replicate`. In `invariant` and `atEnd`, `machine.query()` returns a copy of the state, and
@@ -23,44 +30,53 @@ import type { DefinitionChecks } from "./state-machine/definition-checks.ts";
  */
 export interface SimulateDefinitionOptions<
   State extends object,
-  Command,
-  Result,
+  Commands,
+  Schemas = unknown,
   Model = undefined,
   Previous = never,
 > extends Omit<
-  SimulateOptions<
-    { query(): State | TypesOf<Previous>["state"]; version(): number } & StateMachine,
-    Model
-  >,
+  SimulateOptions<{ query(): State | StatesOf<Previous>; version(): number } & StateMachine, Model>,
   "machine" | "workload" | "whileLeading"
 > {
   /**
-   * The object with `name`, `initial` and `apply`. If it has `previous`, the members begin with that code. Some get the new code and lose it
-   * again, and then all get it. `maxVersion` is ignored. The profile `"members"` runs only the new version.
+   * The object with `name`, `initial` and `commands`. If it has `previous`, the members begin with that code. Some get the new code and lose
+   * it again, and then all get it. `maxVersion` is ignored. The profile `"members"` runs only the new version.
    */
-  readonly machine: Definition<State, Command, Result, Previous>;
-  /** Like `SimulateOptions.workload`, but `propose`, `read` and `version` take and return the same values as those of `replicate`. */
+  readonly machine: CheckedDefinition<State, Commands, Previous, Schemas>;
+  /**
+   * Like `SimulateOptions.workload`, with the calls of `replicate`. If a release adds or removes a command, the workload need not catch its
+   * `RAFT_OTHER_RELEASE`. That error then ends the call of the workload.
+   */
   readonly workload: (
-    client: Omit<SimulatedClient<StateMachine, Model>, "propose" | "read"> & {
-      readonly propose: (
-        command: NoInfer<Command | TypesOf<Previous>["command"]>,
-        options?: { readonly version?: number | undefined },
-      ) => Promise<Result | TypesOf<Previous>["result"]>;
-      readonly read: <Answer = State | TypesOf<Previous>["state"]>(
-        select?: (
-          state: DeepReadonly<State | TypesOf<Previous>["state"]>,
-          info: Pick<CommandInfo, "version">,
-        ) => Answer,
-        options?: Pick<NodeReadOptions, "consistency">,
-      ) => Promise<Answer>;
-      readonly version: () => Promise<number>;
-    },
+    client: Omit<SimulatedClient<StateMachine, Model>, "propose" | "read"> &
+      NoInfer<DefinitionCalls<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>,
   ) => unknown;
+  /**
+   * The commands whose effect this version changes on purpose, as in a bug fix. All other commands that `previous` has, too, must give the
+   * same result and the same state before and after the switch.
+   */
+  readonly changed?: readonly NoInfer<keyof CommandsOf<Previous> & string>[] | undefined;
 }
 
-type DefinitionClient = Parameters<
-  SimulateDefinitionOptions<object, unknown, unknown, unknown>["workload"]
->[0];
+/** The argument of a workload in `simulate` and in `quorate bench --machine`, as in `(client: DefinitionClient<typeof till>) => ...`. */
+export type DefinitionClient<Given extends { readonly commands: object }, Model = undefined> = Omit<
+  SimulatedClient<StateMachine, Model>,
+  "propose" | "read"
+> &
+  DefinitionCalls<StatesOf<Given>, CommandsOf<Given>>;
+
+/** These calls take and return the same values as those of `replicate`. The simulator chooses their time limits. */
+export interface DefinitionCalls<State, Commands> {
+  readonly propose: <Name extends keyof Commands & string>(
+    name: Name,
+    ...input: CallArguments<Commands[Name], never>
+  ) => Promise<CommandResult<Commands[Name]>>;
+  readonly read: <Answer = State>(
+    select?: (state: DeepReadonly<State>, info: Pick<CommandInfo, "version">) => Answer,
+    options?: Pick<NodeReadOptions, "consistency">,
+  ) => Promise<Answer>;
+  readonly version: () => Promise<number>;
+}
 
 /** Replaces a definition in the options by its state machine, and also returns the definition. Other options stay unchanged. @internal */
 export function withMachine(options: unknown): [CustomOptions, AnyDefinition?] {
@@ -83,26 +99,46 @@ export function withMachine(options: unknown): [CustomOptions, AnyDefinition?] {
   ];
 }
 
-/** Returns the client for one call of the workload. @internal */
-export function definitionClient(
-  { propose, read }: Pick<SimulatedClient<StateMachine>, "propose" | "read">,
-  checks: DefinitionChecks,
-): Pick<DefinitionClient, "propose" | "read" | "version"> {
-  let hasAsked = false;
+/** Returns whether a definition and its `previous` both have this command. @internal */
+export function isKept({ commands, previous }: AnyDefinition, name: string): boolean {
+  return Object.hasOwn(commands, name) && Object.hasOwn(previous?.commands ?? {}, name);
+}
+
+/** Returns the workload of a definition as one that gets the calls of any state machine. @internal */
+export function definitionWorkload(
+  definition: AnyDefinition,
+  workload: (client: never) => unknown,
+): (client: Calls) => Promise<void> {
+  const names = [...versionsOf(definition).values()].flatMap((each) => Object.keys(each.commands));
+  const addedOrRemoved = new Set(
+    definition.previous === undefined ? [] : names.filter((name) => !isKept(definition, name)),
+  );
+  return async (client) => {
+    const calls = definitionCalls(client);
+    const expected = new Set<unknown>();
+    const propose: typeof calls.propose = (name, ...rest) =>
+      calls.propose(name, ...rest).catch((error: unknown) => {
+        if (isRaftError(error, "RAFT_OTHER_RELEASE") && addedOrRemoved.has(name))
+          expected.add(error);
+        throw error;
+      });
+    try {
+      await workload({ ...client, ...calls, propose } as never);
+    } catch (error) {
+      // Unlike a fault, it is an answer. The last calls of a run must get one, whichever version is in force.
+      if (!expected.has(raftErrorIn(error))) throw error;
+    }
+  };
+}
+
+/** Returns the `DefinitionCalls` for the calls of any state machine. @internal */
+export function definitionCalls({ propose, read }: Calls) {
   return {
-    async propose(command, { version } = {}) {
-      const bytes = jsonCommand(command, version ?? checks.version);
-      if (version === undefined && !hasAsked) checks.onAnyVersion(command);
-      return (await propose(bytes)).result;
+    propose: async (name: string, input?: unknown, options: object = {}): Promise<unknown> => {
+      checkOptions(options, callRules);
+      return (await propose(new NamedCall(name, input), resultFrom)).result;
     },
-    async read(select, options) {
-      // The second parameter has the version.
-      hasAsked ||= (select?.length ?? 0) > 1;
-      return (await read(select, options)).answer as never;
-    },
-    async version() {
-      hasAsked = true;
-      return (await read((_: unknown, info: CommandInfo) => info.version)).answer as number;
-    },
+    read: async (...asked: Parameters<Calls["read"]>) => (await read(...asked)).answer,
+    version: async () => (await read((_: unknown, info: CommandInfo) => info.version)).answer,
   };
 }

@@ -30,9 +30,10 @@ export class SimulationError extends Error {
    *
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`, or its check returned `false`.
    * - `"scenario"`: the script of a scenario threw the `cause`. `"stuck"`: the script does not end.
-   * - `"state"`: the state has a value that a snapshot would change, or `apply` has refused a command after a change.
-   * - `"exception"`: `apply`, `upgrade` or `whileLeading` of a definition has thrown the `cause`.
-   * - `"version"`: a command that needs the next version of a definition is sent before the switch.
+   * - `"state"`: the state has a value that a snapshot would change, or a command has refused after a change.
+   * - `"read"`: a read, `query` or `whileLeading` of a definition has changed the state.
+   * - `"exception"`: a command, `upgrade` or `whileLeading` of a definition has thrown the `cause`.
+   * - `"version"`: a command has another meaning in the next version of a definition.
    * - `"endless"`: a call of the workload, a handler or a command does not end.
    * - `"workflow"`: outside of its steps, a workflow has an effect, uses the clock or randomness, or differs between attempts.
    * - `"determinism"`: two runs with the same seed differed. The message shows the first difference.
@@ -82,11 +83,13 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
     "`cause` is the error that was thrown; the events below show the commands that led to this state",
   digest:
     "`digest` must return a string, a number or bytes for every state, including the initial one",
-  state: "keep only plain values in the state, and let `apply` throw only before its first change",
+  state:
+    "keep only plain values in the state, and let a command throw only before its first change",
+  read: "only a command may change the state, and nothing stops a read in production; work on a copy, as with `toSorted()` for `sort()`, or `structuredClone(state)` for a library that freezes or marks objects",
   exception:
-    "to refuse a command, throw a `Refusal` in `apply`; any other exception is a bug, and `cause` has its stack",
+    "to refuse a command, throw a `Refusal`; any other exception is a bug, and `cause` has its stack",
   version:
-    "the previous code runs until all members have the new one. Send a new command only if `await version()` allows it, in your service and in the workload. If both meanings are intended, say so with `propose(command, { version: await version() })`",
+    "a caller does not know which version runs its command, so a name keeps the meaning of its input, of the output of its schema, and of its result. Give another unit or meaning a new name, and check that `upgrade` converts the whole state",
   atEnd:
     '`cause` is the error that was thrown; remember that a command with the outcome "unknown" may or may not have been applied',
   endless: "look for an endless loop in the workload, a handler or a command",
@@ -117,7 +120,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
 };
 
 const IMPURE =
-  "`apply` must depend only on its arguments; look for `Date.now()` (put the date into the command), randomness, variables outside of the state, or changed code without a new `version`";
+  "a command must depend only on its arguments; look for `Date.now()` (put the date into the input), randomness, variables outside of the state, or changed code without a new `version`";
 
 const HINTS_FOR_DEFINITIONS: typeof HINTS = {
   ...HINTS,
@@ -133,7 +136,6 @@ const HINTS_FOR_DEFINITIONS: typeof HINTS = {
 const HINT_OF_LIBRARY = "this is probably a bug in quorate: please report it with this message";
 
 function hintOf({ property, text }: Violation, hints: typeof HINTS): string {
-  if (text.includes("the command is for version")) return HINTS["version"] as string;
   return hints[text.includes(NEVER) ? "calls-answered" : property] ?? HINT_OF_LIBRARY;
 }
 

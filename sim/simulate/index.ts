@@ -8,7 +8,7 @@ export type {
   StoreSeen,
   TablesSeen,
 } from "./service/options.ts";
-export type { SimulateDefinitionOptions } from "./definition.ts";
+export type { DefinitionClient, SimulateDefinitionOptions } from "./definition.ts";
 export { SimulationError } from "./failure.ts";
 export type {
   Digest,

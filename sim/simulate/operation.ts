@@ -1,11 +1,12 @@
 /** The requests of a simulated client, and functions that format and copy their values. */
 
 import { inspect } from "node:util";
-import { commandFrom, MARK } from "../../src/raft/json/commands.ts";
+import { commandFrom, isCommandName, MARK } from "../../src/raft/json/commands.ts";
+import { copyOf, toText } from "../../src/raft/json/values.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
 
 export type Request =
-  | { readonly type: "propose"; readonly command: Uint8Array }
+  | { readonly type: "propose"; readonly command: Uint8Array | NamedCall }
   | {
       readonly type: "read";
       readonly query: unknown;
@@ -18,6 +19,32 @@ export interface CustomOperation extends ClientOperation {
   value: unknown;
 }
 
+/** A call of a definition's command, before a member has parsed its input. */
+export class NamedCall {
+  readonly name: string;
+  readonly input: unknown;
+
+  constructor(name: string, input: unknown) {
+    this.name = name;
+    try {
+      // The caller may change its input.
+      this.input = copyOf("input", input);
+    } catch {
+      // A schema can also accept a value that cannot be stored.
+      this.input = input;
+    }
+  }
+}
+
+/** Options of `inspect` that leave nothing out. */
+export const IN_FULL = {
+  depth: null,
+  maxArrayLength: null,
+  maxStringLength: null,
+  breakLength: Infinity,
+  compact: true,
+};
+
 const MAX_BYTES_SHOWN = 24;
 const MAX_TEXT_SHOWN = 120;
 
@@ -29,10 +56,22 @@ export function requestText(request: Request): string {
   return request.query === undefined ? kind : `${kind} ${valueText(request.query)}`;
 }
 
-function commandText(command: Uint8Array): string {
+/** Describes a call, such as `sell {"euros":2}`. */
+export function callText({ name, input }: NamedCall): string {
+  const shown = typeof name === "string" ? name : valueText(name);
+  try {
+    return oneLine(input === undefined ? shown : `${shown} ${toText("input", input)}`);
+  } catch {
+    return oneLine(`${shown} ${valueText(input)}`);
+  }
+}
+
+function commandText(command: Uint8Array | NamedCall): string {
+  if (command instanceof NamedCall) return callText(command);
   const text = Buffer.from(command).toString();
-  const isNamed = text.startsWith(MARK.raw) && commandFrom(text) !== undefined;
-  return isNamed ? oneLine(text.slice(1).replace("\t", " ")) : bytesText(command);
+  // The bytes of another state machine can begin like those of `jsonCommand`.
+  const call = text.startsWith(MARK.raw) ? commandFrom(text.slice(1)) : undefined;
+  return isCommandName(call?.name) ? callText(call) : bytesText(command);
 }
 
 function oneLine(text: string): string {

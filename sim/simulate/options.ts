@@ -28,10 +28,11 @@ import type {
   LedCluster,
   StateMachine,
 } from "../../src/raft/interfaces/state-machine.ts";
-import type { AnyDefinition } from "../../src/raft/json/definition.ts";
+import type { AnyDefinition, CommandsOf, StatesOf } from "../../src/raft/json/definition.ts";
 import { machineRule } from "../../src/store/protocol/define-machine.ts";
 import { PROFILES, type FaultProfile } from "../simulator/schedule/schedule.ts";
 import type { ActionType } from "../simulator/schedule/action.ts";
+import { isKept, type DefinitionCalls } from "./definition.ts";
 import { innerOf } from "./state-machine/definition-checks.ts";
 import type { ExtendedMachine } from "../../src/raft/interfaces/extension.ts";
 
@@ -161,13 +162,25 @@ export interface ScenarioCluster<Member = ScenarioMember, Code = never> {
   setClock(member: Member, clock: { readonly offsetMs?: number; readonly speed?: number }): void;
   /** Cuts the power. Writes that were not synced may be lost, and open calls of `propose` reject with the outcome `"unknown"`. */
   crash(member: Member): Promise<void>;
-  /** Starts a member, after a crash if it runs. It keeps `code` for later restarts. It may not have caught up when this resolves. */
-  restart(member: Member, code?: Code): Promise<void>;
+  /**
+   * Starts a member, after a crash if it runs. It keeps `code` for later restarts. It may not have caught up when this resolves. Resolves
+   * with this cluster, in whose type the members also have the commands of a new definition.
+   */
+  restart<Given extends Code = Code>(
+    member: Member,
+    code?: Given,
+  ): Promise<ScenarioCluster<WithCode<Member, Given>, Code>>;
   /** Restarts a member with an empty disk. It stays outside of the cluster until `readmit`. A majority must keep its disks. */
   loseDisk(member: Member): Promise<void>;
   /** Replaces a member by its new disk, as an operator would, and waits until it votes again. */
   readmit(member: Member): Promise<void>;
 }
+
+type WithCode<Member, Code> = [Code] extends [
+  { readonly machine: infer Given extends { readonly commands: object } },
+]
+  ? DefinitionCalls<StatesOf<Given>, CommandsOf<Given>> & Member
+  : Member;
 
 /** Random numbers that depend only on the seed. */
 export interface SeededRandom {
@@ -233,6 +246,9 @@ export interface SimulationSummary {
 export type CustomOptions = SimulateOptions<StateMachine, unknown> & {
   /** The definition that the user has passed as `machine`. @internal */
   readonly definition?: AnyDefinition | undefined;
+  /** Whether the members begin with `definition.previous`. */
+  readonly rollsOut?: boolean;
+  readonly changed?: readonly string[] | undefined;
 };
 
 export interface Settings {
@@ -299,7 +315,7 @@ export function settingsOf(
   throwIfInvalid([
     ...(isForStore
       ? validateOptions("", options, rulesForStore, ["workload"])
-      : validateOptions("", options, rules, ["machine", "workload"])),
+      : validateOptions("", options, rulesFor(definition), ["machine", "workload"])),
     ...(isReplay ? rules.seed("QUORATE_SEED", onlySeed) : []),
   ]);
   const hasStateText = !isForStore && innerOf(checked(options.machine())) !== undefined;
@@ -325,6 +341,15 @@ export function settingsOf(
     deploys: Reflect.get(options, "deploy") !== undefined,
     rollsBack: Reflect.get(options, "rollBack") === true,
   };
+}
+
+function rulesFor(definition: AnyDefinition | undefined): Rules {
+  if (definition === undefined) return rules;
+  const kept = must(
+    "the name of a command that machine and its previous both have",
+    (name) => typeof name === "string" && isKept(definition, name),
+  );
+  return { ...rules, changed: listOf("names", kept) };
 }
 
 /** Returns whether these are the options for a service, and not for a state machine. */

@@ -106,7 +106,7 @@ export class PlannedCalls<Client extends { readonly number: number }> {
 }
 
 /** Returns the first `RaftError` in a chain of causes, because services often wrap errors in their own. */
-function raftErrorIn(error: unknown, depth = 0): RaftError | undefined {
+export function raftErrorIn(error: unknown, depth = 0): RaftError | undefined {
   if (isRaftError(error)) return error;
   return isError(error) && depth < MAX_CAUSES ? raftErrorIn(error.cause, depth + 1) : undefined;
 }

@@ -87,24 +87,25 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
 ): Promise<SimulationSummary>;
 /**
  * Tests the definition of `replicate` in the same way. It also reports a value in the state that a snapshot would change, a change
- * before a `Refusal`, and any other exception. With `previous`, it releases the new version, and reports a command that is sent too early.
+ * before a `Refusal`, any other exception, and a read that changes the state. With `previous`, it releases the new version, and reports a
+ * command whose meaning changes.
  *
  * ```ts
  * await simulate({
- *   machine: { name: "sum", initial: { total: 0 }, apply: (state, add: number) => (state.total += add) },
- *   workload: ({ propose, random }) => propose(random.between(1, 9)),
+ *   machine: { name: "sum", initial: { total: 0 }, commands: { add: (state, n: number) => (state.total += n) } },
+ *   workload: ({ propose, random }) => propose("add", random.between(1, 9)),
  *   invariant: ({ machine }) => assert(machine.query().total > 0),
  * });
  * ```
  */
 export async function simulate<
   State extends object,
-  Command,
-  Result,
+  Commands,
+  Schemas,
   Model = undefined,
   Previous = never,
 >(
-  options: SimulateDefinitionOptions<State, Command, Result, Model, Previous>,
+  options: SimulateDefinitionOptions<State, Commands, Schemas, Model, Previous>,
 ): Promise<SimulationSummary>;
 /**
  * Tests a service that uses keys, locks, machines or queues. It runs the key-value store, and processes that call your workload and your handlers.
@@ -133,15 +134,15 @@ export async function simulate<Model = undefined>(
 export async function simulate<
   Machine extends StateMachine,
   State extends object,
-  Command,
-  Result,
+  Commands,
+  Schemas,
   Model = undefined,
   Previous = never,
 >(
   // oxlint-disable-next-line typescript/unified-signatures -- The union alone cannot type the workload of an inline definition.
   options:
     | SimulateOptions<Machine, Model>
-    | SimulateDefinitionOptions<State, Command, Result, Model, Previous>
+    | SimulateDefinitionOptions<State, Commands, Schemas, Model, Previous>
     | (SimulateStoreOptions<Model> & { readonly machine?: undefined }),
 ): Promise<SimulationSummary>;
 export async function simulate(options: object): Promise<SimulationSummary> {
@@ -153,12 +154,9 @@ function checked(options: object): [CustomOptions, Settings] {
   // The types of the machine and the model are irrelevant from here on.
   const [given, definition] = withMachine(options);
   const settings = settingsOf(given, process.env["QUORATE_SEED"], definition);
-  // Without a release, the members begin with the newest version.
-  const released = settings.rollsOut
-    ? definition
-    : definition && { ...definition, previous: undefined };
-  const own = settings.hasStateText
-    ? { ...given, definition: released, digest: given.digest ?? stateText }
+  const { hasStateText, rollsOut } = settings;
+  const own = hasStateText
+    ? { ...given, definition, rollsOut, digest: given.digest ?? stateText }
     : given;
   return [own, settings];
 }
@@ -185,7 +183,7 @@ async function runSeeds(own: CustomOptions, settings: Settings): Promise<Simulat
   if (settings.hasStateText && !hasChanged)
     throw withoutEffect(
       summary,
-      "no command has changed the state. apply must change it in place: what it returns is only the caller's result. For a reducer, write Object.assign(state, reducer({ ...state }, command))",
+      "no command has changed the state. A command must change it in place: what it returns is only the caller's result. For a reducer, write Object.assign(state, reducer({ ...state }, input))",
     );
   // The faults of a single run can prevent the switch.
   if (settings.rollsOut && !hasSwitched && settings.runs > 1)

@@ -15,6 +15,9 @@ import type { Action } from "../../simulator/schedule/action.ts";
 import type { Done } from "../client.ts";
 import { requestText, valueText, type Request } from "../operation.ts";
 import type { ScenarioCluster, ScenarioMember } from "../options.ts";
+import type { Submit } from "../state-machine/connection.ts";
+
+type SubmitTo = (slot: number, node: RaftNode) => Submit;
 
 interface Wait {
   readonly what: string;
@@ -142,12 +145,14 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
     await this.advance(0);
   }
 
-  async restart(member: ScenarioMember, code?: object): Promise<void> {
+  async restart(member: ScenarioMember, code?: object): Promise<never> {
     const process = this.#processOf(member);
     if (code !== undefined) this.#install(process.slot, code);
     this.#simulation.crash(process.slot);
     this.#simulation.start(process.slot);
     await this.#wait(`the start of ${member.id}`, () => process.node !== undefined);
+    // `scenario` has added the calls to the members.
+    return this as never;
   }
 
   async loseDisk(member: ScenarioMember): Promise<void> {
@@ -173,12 +178,12 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
   }
 
   /** Makes a call in the process of a member. */
-  async call(member: ScenarioMember, request: Request): Promise<Done> {
+  async call(member: ScenarioMember, request: Request, submitTo: SubmitTo): Promise<Done> {
     // Even a loop of calls to a member that is down must let other events run.
     if (this.#processOf(member).node === undefined) await this.advance(1);
     for (let attempt = 1; ; attempt += 1) {
       try {
-        return await this.#attempt(this.#processOf(member), request);
+        return await this.#attempt(this.#processOf(member), request, submitTo);
       } catch (error) {
         const mayRepeat = request.type === "read" && isRaftError(error, "RAFT_NOT_LEADER");
         if (!mayRepeat || attempt === READ.attempts) throw error;
@@ -187,7 +192,7 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
     }
   }
 
-  async #attempt(process: SimProcess, request: Request): Promise<Done> {
+  async #attempt(process: SimProcess, request: Request, submitTo: SubmitTo): Promise<Done> {
     const [node, actor] = [nodeOf(process), process.incarnation?.actor];
     let reply: Done | RaftError | undefined;
     const handler = {
@@ -196,10 +201,9 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
       failed: (_: number, error: RaftError) => void (reply = error),
     };
     // This event waits for the end of a pause.
-    this.#simulation.scheduler.after(0, KIND.operation, actor, () => {
-      if (request.type === "propose") node.submit(request.command.slice(), handler, 0);
-      else node.submitRead(request.query, handler, 0, request.consistency);
-    });
+    this.#simulation.scheduler.after(0, KIND.operation, actor, () =>
+      submitTo(process.slot, node)(request, handler, 0),
+    );
     const what = `${requestText(request)} on ${process.name}`;
     await this.#wait(what, () => reply !== undefined || process.node !== node);
     const outcome = request.type === "propose" ? "unknown" : "rejected";

@@ -2,7 +2,7 @@
 
 import { messageOf } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
+import type { AllCommands, AnyDefinition, StatesOf } from "../../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import type { RaftTuning, SnapshotPolicy } from "../../../src/raft/node/options.ts";
 import {
@@ -22,7 +22,8 @@ import { emptySchedule, type Schedule } from "../../simulator/schedule/schedule.
 import { connect } from "../../simulator/store/clients/client-process.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { writeOutput } from "../../simulator/util/writable.ts";
-import { definitionClient, withMachine, type SimulateDefinitionOptions } from "../definition.ts";
+import { definitionCalls, withMachine } from "../definition.ts";
+import type { DefinitionCalls, SimulateDefinitionOptions } from "../definition.ts";
 import { SimulationError } from "../failure.ts";
 import { assertNode, settingsOf, usesStore } from "../options.ts";
 import type {
@@ -116,21 +117,16 @@ export async function scenario(
 ): Promise<void>;
 // TypeScript reports the errors of the last overload, so the most common one comes last.
 /** Runs a script with the definition of `replicate`. All members begin with this code, and `restart` can give them another version. */
-export async function scenario<State extends object, Command, Result, Previous = never>(
+export async function scenario<State extends object, Commands, Schemas, Previous = never>(
   options: ScenarioOptions &
     Pick<
-      SimulateDefinitionOptions<State, Command, Result, undefined, Previous>,
+      SimulateDefinitionOptions<State, Commands, Schemas, undefined, Previous>,
       "machine" | "invariant"
     >,
   script: (
     cluster: ScenarioCluster<
       ScenarioMember &
-        Pick<
-          Parameters<
-            SimulateDefinitionOptions<State, Command, Result, undefined, Previous>["workload"]
-          >[0],
-          "propose" | "read" | "version"
-        >,
+        NoInfer<DefinitionCalls<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>,
       { readonly machine: object }
     >,
   ) => unknown,
@@ -261,9 +257,7 @@ async function settle(simulation: Simulation): Promise<readonly number[]> {
 
 function machineSubject(options: CustomOptions): Subject {
   let newest: AnyDefinition | undefined = options.definition;
-  // Only the script releases a version.
-  const definition = newest && { ...newest, previous: undefined };
-  const application = new CustomApplication({ ...options, definition });
+  const application = new CustomApplication(options);
   const codes = new Map<number, () => StateMachine>();
   const known = new Set([options.machine]);
   let workload: CustomWorkload;
@@ -291,12 +285,9 @@ function machineSubject(options: CustomOptions): Subject {
     start(cluster, script) {
       for (const [number, member] of cluster.members.entries()) {
         const client = workload.callsOf(number, {
-          call: (request) => cluster.call(member, request),
+          call: (request) => cluster.call(member, request, application.submitTo.bind(application)),
         });
-        Object.assign(
-          member,
-          definition ? definitionClient(client, application.definitionChecks) : client,
-        );
+        Object.assign(member, options.definition ? definitionCalls(client) : client);
       }
       return script();
     },

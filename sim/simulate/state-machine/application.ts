@@ -5,7 +5,7 @@
 import type { ApplicationChecks } from "../../simulator/safety/application-checks.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
 import type { LogIndex } from "../../../src/raft/core/types.ts";
-import { messageOf } from "../../../src/raft/errors.ts";
+import { messageOf, rejection, type RaftError } from "../../../src/raft/errors.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import type {
   Application,
@@ -17,14 +17,16 @@ import type { Ghost } from "../../simulator/safety/ghost.ts";
 import { ClientChecks } from "./client-checks.ts";
 import { MARK } from "../../../src/raft/json/commands.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
+import type { Machine } from "../../../src/raft/json/machine.ts";
 import { codeFor } from "../../simulator/cluster/rollout.ts";
-import { definitionClient } from "../definition.ts";
+import { definitionWorkload } from "../definition.ts";
 import { DefinitionChecks, innerOf } from "./definition-checks.ts";
 import { digestOf } from "./digest.ts";
 import { MachineChecks } from "./machine-checks.ts";
-import type { CustomOperation } from "../operation.ts";
+import type { RaftNode } from "../../../src/raft/node/node.ts";
+import { NamedCall, type CustomOperation } from "../operation.ts";
 import type { CustomOptions } from "../options.ts";
-import { Exchange, Service } from "./connection.ts";
+import { Exchange, Service, type Submit } from "./connection.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import { CustomWorkload } from "./workload.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
@@ -49,7 +51,7 @@ export class CustomApplication implements Application<CustomOperation> {
   constructor(options: CustomOptions) {
     this.#options = options;
     this.#model = options.model?.();
-    this.definitionChecks = new DefinitionChecks(options.definition, (property, text, cause) => {
+    this.definitionChecks = new DefinitionChecks(options, ({ property, text, cause }) => {
       this.cause ??= cause;
       this.#ghost?.report(property, text, undefined);
     });
@@ -60,10 +62,11 @@ export class CustomApplication implements Application<CustomOperation> {
     create: () => ExtendedMachine = this.#options.machine,
   ): ApplicationMember {
     const { slot } = place;
-    const { definition, whileLeading } = this.#options;
-    const machine = definition?.previous
-      ? stateMachineOf(codeFor(definition, place, this.#ghost))
-      : create();
+    const { definition, rollsOut, whileLeading } = this.#options;
+    const machine =
+      definition && rollsOut === true
+        ? stateMachineOf(codeFor(definition, place, this.#ghost))
+        : create();
     const [inner, supervised] = [innerOf(machine), machine.extension?.supervised];
     if (inner !== undefined) this.definitionChecks.watch(inner);
     if (supervised !== undefined) {
@@ -73,29 +76,48 @@ export class CustomApplication implements Application<CustomOperation> {
     this.#machines.set(slot, machine);
     return {
       stateMachine: machine,
-      whileLeading: whileLeading && this.#noted((cluster) => whileLeading(cluster, machine)),
-      onClient: (node, connection) => new Service(node, connection, this.#exchange),
+      whileLeading:
+        whileLeading &&
+        this.#noted((cluster) => {
+          const command = whileLeading(cluster, machine);
+          return command instanceof Uint8Array ? payloadOf(machine, command) : command;
+        }),
+      onClient: (node, connection) =>
+        new Service(this.submitTo(slot, node), connection, this.#exchange),
       observe: (index) => this.#observe(slot, machine, index),
     };
   }
 
   workload(world: WorkloadWorld<CustomOperation>): CustomWorkload {
     const { definition, workload, whileLeading, machine } = this.#options;
-    const checks = this.definitionChecks;
     return new CustomWorkload({
       world,
-      workload: definition
-        ? (client) => workload({ ...client, ...definitionClient(client, checks) } as never)
-        : workload,
+      workload: definition ? definitionWorkload(definition, workload) : workload,
       leaderWrites:
         (whileLeading ?? (machine() as ExtendedMachine).extension?.supervised) !== undefined,
-      version: () => checks.version,
       model: this.#model,
       exchange: this.#exchange,
       onThrow: (error, client) =>
         this.#found("workload", error, `in a call of c${client + 1}`, undefined),
       onEndless: (text) => this.#ghost?.report("endless", text, undefined),
     });
+  }
+
+  /** Like `replicate`, a member parses a command before it passes it to its node. So the checks learn what enters the log. */
+  submitTo(slot: number, node: RaftNode): Submit {
+    const machine = this.#machines.get(slot) as ExtendedMachine;
+    return (request, handler, number) => {
+      if (request.type === "read")
+        return node.submitRead(request.query, handler, number, request.consistency);
+      let payload: Uint8Array;
+      try {
+        payload = payloadOf(machine, request.command);
+      } catch (error) {
+        return handler.failed(number, error as RaftError);
+      }
+      this.#clients?.onReceived(request, payload);
+      node.submit(new Uint8Array(payload), handler, number);
+    };
   }
 
   checks(ghost: Ghost): ApplicationChecks<CustomOperation> {
@@ -171,6 +193,17 @@ export class CustomApplication implements Application<CustomOperation> {
     const what = finder === "workload" ? "threw an error" : "failed";
     this.#ghost?.report(finder, `${finder} ${what} ${where}: ${messageOf(error)}`, slot);
   }
+}
+
+/** Returns the bytes that enter the log for a command. Throws a `RaftError` if the member rejects it. */
+function payloadOf(machine: ExtendedMachine, command: Uint8Array | NamedCall): Uint8Array {
+  if (!(command instanceof NamedCall))
+    return machine.extension?.prepareCommand?.(command) ?? command;
+  const inner = innerOf(machine) as Machine;
+  // `replicate` waits here, and the simulated client retries.
+  if (inner.header.version === 0 && inner.versions.size > 1)
+    throw rejection("RAFT_NOT_LEADER", "this member does not know the version in force yet");
+  return inner.parse(command.name, command.input);
 }
 
 function commandsOf({ golden }: Ghost): readonly AppliedCommand[] {

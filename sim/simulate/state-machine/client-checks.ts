@@ -9,11 +9,11 @@
 import type { LogIndex } from "../../../src/raft/core/types.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import type { MachineChecks } from "./machine-checks.ts";
-import type { CustomOperation } from "../operation.ts";
+import type { CustomOperation, Request } from "../operation.ts";
 
 /** Counts of commands with the same bytes. */
 interface Copies {
-  /** Number of proposals that were not rejected. */
+  /** Number of proposals that a member has received, and that were not rejected. */
   proposed: number;
   committed: number;
 }
@@ -22,6 +22,8 @@ export class ClientChecks {
   readonly #ghost: Ghost;
   readonly #machines: MachineChecks;
   readonly #copies = new Map<string, Copies>();
+  /** The copies among which a proposal counts. A schema can give each attempt another payload. */
+  readonly #received = new WeakMap<Request, Copies>();
   /** The highest log index in any result so far. */
   #acknowledged: LogIndex = 0;
   /** Value of `#acknowledged` when an operation began, by operation. */
@@ -33,9 +35,16 @@ export class ClientChecks {
     this.#machines = machines;
   }
 
-  onInvoke({ id, request }: CustomOperation): void {
+  onInvoke({ id }: CustomOperation): void {
     this.#atStart.set(id, this.#acknowledged);
-    if (request.type === "propose") this.#copiesOf(request.command).proposed += 1;
+  }
+
+  /** Notes the payload that a member has made of a proposal. Earlier attempts of this proposal were rejected. */
+  onReceived(request: Request, payload: Uint8Array): void {
+    const [earlier, copies] = [this.#received.get(request), this.#copiesOf(payload)];
+    if (earlier !== undefined) earlier.proposed -= 1;
+    copies.proposed += 1;
+    this.#received.set(request, copies);
   }
 
   /** Notes a command that a leader proposes by itself. */
@@ -47,8 +56,8 @@ export class ClientChecks {
     const { id, request, outcome, index } = operation;
     const floor = this.#atStart.get(id) ?? 0;
     this.#atStart.delete(id);
-    if (outcome === "rejected" && request.type === "propose") {
-      const copies = this.#copiesOf(request.command);
+    const copies = this.#received.get(request);
+    if (outcome === "rejected" && copies !== undefined) {
       copies.proposed -= 1;
       if (copies.committed > copies.proposed) {
         this.#report("correct-results", operation, "was rejected, but is committed");
@@ -62,7 +71,7 @@ export class ClientChecks {
         `returned a result of index ${index}, which is not committed`,
       );
     }
-    if (request.type === "propose") this.#checkPlace(operation, request.command, index, floor);
+    if (request.type === "propose") this.#checkPlace(operation, copies, index, floor);
     else if (request.consistency === "linearizable" && index < floor) {
       const text = `reflects index ${index}, although index ${floor} was acknowledged before it began`;
       this.#report("fresh-reads", operation, text);
@@ -88,12 +97,12 @@ export class ClientChecks {
 
   #checkPlace(
     operation: CustomOperation,
-    command: Uint8Array,
+    copies: Copies | undefined,
     index: LogIndex,
     floor: LogIndex,
   ): void {
     const entry = this.#ghost.golden.at(index)?.entry;
-    if (entry?.kind !== "command" || Buffer.compare(entry.payload, command) !== 0) {
+    if (entry?.kind !== "command" || this.#copiesOf(entry.payload) !== copies) {
       this.#report(
         "correct-results",
         operation,

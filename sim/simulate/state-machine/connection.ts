@@ -1,11 +1,10 @@
 /**
  * The connection from a simulated client to `RaftNode.propose` and `RaftNode.read`, like that of a service built on the
- * library. A frame contains only the number of a request and the bytes of a command. Queries and results can have any
- * type, so client and member exchange them in memory.
+ * library. Inputs, queries and results can have any type, so client and member exchange requests and replies in memory. A
+ * frame has the number of its request, and the bytes of a command, which take time to send.
  */
 
 import { rejection, type RaftError } from "../../../src/raft/errors.ts";
-import type { RaftNode } from "../../../src/raft/node/node.ts";
 import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
 import type { Connection, ConnectionHandler } from "../../../src/raft/interfaces/transport.ts";
 import type { Request } from "../operation.ts";
@@ -13,6 +12,13 @@ import type { Request } from "../operation.ts";
 export type Reply =
   | { readonly type: "done"; readonly index: number; readonly value: unknown }
   | { readonly type: "failed"; readonly error: RaftError };
+
+/** Passes a request to the node of a member, which reports to `handler` under this number. */
+export type Submit = (
+  request: Request,
+  handler: CompletionHandler<unknown>,
+  number: number,
+) => void;
 
 /** The requests in flight of a run, and their replies. */
 export class Exchange {
@@ -46,7 +52,9 @@ export class Exchange {
 export function requestFrame(number: number, request: Request): Uint8Array {
   const head = Buffer.alloc(4);
   head.writeUInt32BE(number);
-  return request.type === "propose" ? Buffer.concat([head, request.command]) : head;
+  return request.type === "propose" && request.command instanceof Uint8Array
+    ? Buffer.concat([head, request.command])
+    : head;
 }
 
 /** Reads the request number from a frame. */
@@ -56,14 +64,14 @@ export function numberIn(frame: Uint8Array): number {
 
 /** The member's end of a connection. */
 export class Service implements ConnectionHandler, CompletionHandler<unknown> {
-  readonly #node: RaftNode;
+  readonly #submit: Submit;
   readonly #connection: Connection;
   readonly #exchange: Exchange;
   /** The functions that end the queries which wait, by request. */
   readonly #waiting = new Map<number, (error: RaftError) => void>();
 
-  constructor(node: RaftNode, connection: Connection, exchange: Exchange) {
-    this.#node = node;
+  constructor(submit: Submit, connection: Connection, exchange: Exchange) {
+    this.#submit = submit;
     this.#connection = connection;
     this.#exchange = exchange;
   }
@@ -71,9 +79,7 @@ export class Service implements ConnectionHandler, CompletionHandler<unknown> {
   onFrame(frame: Uint8Array): void {
     const number = numberIn(frame);
     const request = this.#exchange.request(number);
-    if (request === undefined) return;
-    if (request.type === "propose") this.#node.submit(frame.slice(4), this, number);
-    else this.#node.submitRead(request.query, this, number, request.consistency);
+    if (request !== undefined) this.#submit(request, this, number);
   }
 
   onClose(): void {

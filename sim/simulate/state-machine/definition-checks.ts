@@ -1,28 +1,19 @@
-// @ts-nocheck
 /** Watches the functions of a definition on the members of a run. It finds the mistakes that all members make alike. */
 
 import { inspect } from "node:util";
-import { deserialize, serialize } from "node:v8";
-import { describeThrown, lineOf } from "../../../src/raft/json/commands.ts";
-import { isRefusal } from "../../../src/raft/util/refusal.ts";
-import type { AnyDefinition, CommandInfo } from "../../../src/raft/json/definition.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import { describeThrown } from "../../../src/raft/json/commands.ts";
+import type { AnyRun } from "../../../src/raft/json/definition.ts";
 import { HeldState } from "../../../src/raft/json/held-state.ts";
 import type { Machine } from "../../../src/raft/json/machine.ts";
-import { upgraded } from "../../../src/raft/json/version.ts";
-import { kindOf, toText } from "../../../src/raft/json/values.ts";
-import { differenceText } from "../difference.ts";
-import { valueText } from "../operation.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
-
-type Report = (property: "state" | "exception" | "version", text: string, cause?: unknown) => void;
-
-const IN_FULL = {
-  depth: null,
-  maxArrayLength: null,
-  maxStringLength: null,
-  breakLength: Infinity,
-  compact: true,
-};
+import { toText } from "../../../src/raft/json/values.ts";
+import type { Version } from "../../../src/raft/json/version.ts";
+import { format } from "../../../src/raft/util/check-options.ts";
+import { isRefusal } from "../../../src/raft/util/refusal.ts";
+import { callText, IN_FULL, NamedCall, requestText } from "../operation.ts";
+import type { CustomOptions } from "../options.ts";
+import { bugText, ReleaseCheck, type Problem } from "./release-check.ts";
+import { recordState } from "./state-record.ts";
 
 /** Returns the machine inside a `jsonState`, or `undefined` for another state machine. */
 export function innerOf(outer: ExtendedMachine): Machine | undefined {
@@ -37,156 +28,118 @@ export function stateText(outer: ExtendedMachine): string {
 
 export class DefinitionChecks {
   /** The highest version that is in force on a member. */
-  version: number;
+  version = 0;
   /** Whether a command has changed the state. */
   hasChanged = false;
-  readonly #next: AnyDefinition | undefined;
-  readonly #report: Report;
-  /** The commands that the workload has sent without regard to the version. */
-  readonly #forAnyVersion = new Set<string>();
+  readonly #release: ReleaseCheck | undefined;
+  readonly #report: (problem: Problem) => void;
   #checkedIndex = 0;
 
-  constructor(definition: AnyDefinition | undefined, report: Report) {
-    this.version = (definition?.previous ?? definition)?.version ?? 1;
-    this.#next = definition?.previous && definition;
+  constructor(
+    { definition, changed, rollsOut }: CustomOptions,
+    report: (problem: Problem) => void,
+  ) {
+    this.#release =
+      rollsOut === true && definition ? new ReleaseCheck(definition, changed) : undefined;
     this.#report = report;
   }
 
-  /** Wraps the functions in the machine's own copies of its definitions. */
-  watch({ state, versions }: Machine): void {
-    // A real member guards only a small state.
-    Object.defineProperty(state, "view", { get: () => readOnly(state.value) });
-    for (const definition of versions.values()) {
-      const given = { ...definition };
-      const { whileLeading, upgrade } = given;
-      Object.assign(definition, {
-        apply: (value, command, info) => this.#apply(given, value, command, info),
+  /** Wraps the calls of a machine, and the functions in its own copies of its definitions. */
+  watch(machine: Machine): void {
+    const [query, parse] = [machine.query.bind(machine), machine.parse.bind(machine)];
+    machine.query = (asked) => {
+      if (typeof asked !== "function" && machine.definition.query === undefined)
+        return query(asked);
+      const shown = requestText({ type: "read", query: asked, consistency: "linearizable" });
+      const reader = typeof asked === "function" ? shown : `query, in the ${shown}`;
+      return this.#reading(machine, reader, () => query(asked));
+    };
+    machine.parse = (name, input) => {
+      const payload = parse(name, input);
+      if (machine.version === this.#release?.oldVersion)
+        this.#release.onParsed(name, input, payload.toString("utf8", 1));
+      return payload;
+    };
+    for (const version of machine.versions.values()) {
+      const { commands, whileLeading, upgrade } = version;
+      Object.assign(version, {
+        commands: new Map(
+          [...commands].map(([name, each]) => [name, { ...each, run: this.#run(name, each.run) }]),
+        ),
         upgrade: upgrade && ((...all) => this.#guarded("upgrade", () => upgrade(...all))),
         whileLeading:
           whileLeading &&
-          ((...all) => this.#guarded("whileLeading", () => storable(whileLeading(...all)))),
-      } satisfies Partial<AnyDefinition>);
+          ((...all) =>
+            this.#guarded("whileLeading", () => {
+              const due = this.#reading(machine, "whileLeading", () => whileLeading(...all));
+              // A member only logs these mistakes.
+              if (Array.isArray(due)) parse(due[0] as string, due[1]);
+              else if (due !== undefined && due !== null && due !== false)
+                throw new TypeError(`it must return [name, input], not ${format(due)}`);
+              return due;
+            })),
+      } satisfies Partial<Version>);
     }
   }
 
   onApplied({ state, header, failedUpgrade }: Machine): void {
     this.version = Math.max(this.version, header.version);
     if (failedUpgrade !== undefined)
-      this.#report("exception", `upgrade has a bug: ${failedUpgrade}`);
+      this.#report({ property: "exception", text: `upgrade has a bug: ${failedUpgrade}` });
     // The member's own holder looks only now and then.
     const held = new HeldState(state.value);
     held.onApplied(1);
-    if (held.unfit !== undefined) this.#report("state", held.unfit);
+    if (held.unfit !== undefined) this.#report({ property: "state", text: held.unfit });
   }
 
-  /** Notes a command that must mean the same before and after the switch. */
-  onAnyVersion(command: unknown): void {
-    const next = this.#next;
-    if (next?.previous === undefined || this.version === next.version) return;
-    this.#forAnyVersion.add(textOf(command));
-    const accepts = (each: AnyDefinition) => !thrownBy(() => assertAccepted(each, command));
-    if (accepts(next) && !accepts(next.previous)) this.#tooEarly(command, "rejects it in check");
-  }
-
-  #apply(definition: AnyDefinition, state: object, command: unknown, info: CommandInfo): unknown {
-    // `MachineChecks` compares the later members with the first.
-    const isFirst = info.index > this.#checkedIndex;
-    this.#checkedIndex = Math.max(this.#checkedIndex, info.index);
-    if (isFirst && this.#forAnyVersion.has(textOf(command)))
-      this.#compareVersions(state, command, info);
-    const before = isFirst ? textOf(state) : undefined;
-    const isChanged = (): boolean => isFirst && textOf(state) !== before;
-    try {
-      const result = definition.apply(state, command, info);
-      this.hasChanged ||= isChanged();
-      return result;
-    } catch (error) {
-      const shown = valueText(command);
-      if (!isRefusal(error))
-        this.#report(
-          "exception",
-          `apply has a bug: for ${shown}, version ${info.version} has thrown: ${describeThrown(error)}`,
-          error,
-        );
-      else if (isChanged())
-        this.#report(
-          "state",
-          `apply has changed the state, and then refused ${shown} with ${error.code}`,
-          error,
-        );
-      throw error;
-    }
-  }
-
-  /** Runs the command on copies of the state: once just before a switch, and once just after it. */
-  #compareVersions(state: object, command: unknown, info: CommandInfo): void {
-    const next = this.#next;
-    if (next?.previous === undefined || info.version === next.version) return;
-    const { previous } = next;
-    const later = { ...info, version: info.version + 1 };
-    const switched = (old: object): object => {
-      const value = upgraded(old, next.upgrade?.(old as never, later), next.initial);
-      return kindOf(value) === "Object" ? { ...cloned(next.initial), ...value } : value;
+  #run(name: string, run: AnyRun): AnyRun {
+    return (state, input, info) => {
+      // `MachineChecks` compares the later members with the first.
+      const isFirst = info.index > this.#checkedIndex;
+      this.#checkedIndex = Math.max(this.#checkedIndex, info.index);
+      const problem = isFirst ? this.#release?.problemOf(name, input, state, info) : undefined;
+      if (problem !== undefined) this.#report(problem);
+      const before = isFirst ? textOf(state) : undefined;
+      const isChanged = (): boolean => isFirst && textOf(state) !== before;
+      try {
+        const result = run(state, input, info);
+        this.hasChanged ||= isChanged();
+        return result;
+      } catch (cause) {
+        const call = new NamedCall(name, input);
+        if (!isRefusal(cause)) {
+          const text = `${bugText(call, info.version)}: ${describeThrown(cause)}`;
+          this.#report({ property: "exception", text, cause });
+        } else if (isChanged()) {
+          const text = `${callText(call)} has changed the state, and then refused with ${cause.code}`;
+          this.#report({ property: "state", text, cause });
+        }
+        throw cause;
+      }
     };
-    let [early, late] = [state, state];
-    // Other checks name a value that cannot be stored, and a bug of `upgrade`.
-    if (thrownBy(() => ([early, late] = [cloned(state), switched(cloned(state))]))) return;
-    const before = meaningOf(early);
-    const byOld = thrownBy(() => previous.apply(early, cloned(command), info));
-    // A command that the next version does not take is not a new one.
-    if (thrownBy(() => next.apply(late, cloned(command), later))) return;
-    if (byOld !== undefined) {
-      const { error } = byOld;
-      const what = isRefusal(error)
-        ? `refuses it with ${error.code}`
-        : `throws (${describeThrown(error)})`;
-      return this.#tooEarly(command, what, error);
-    }
-    const isIgnored = meaningOf(early) === before;
-    const byUpgrade = thrownBy(() => (early = switched(early)));
-    if (byUpgrade !== undefined)
-      return this.#report(
-        "exception",
-        `upgrade has thrown for the state after ${valueText(command)}: ${describeThrown(byUpgrade.error)}`,
-        byUpgrade.error,
-      );
-    const [found, wanted] = [Buffer.from(meaningOf(early)), Buffer.from(meaningOf(late))];
-    if (found.equals(wanted)) return;
-    const what = isIgnored ? "ignores it" : "gives it another meaning";
-    this.#tooEarly(command, `${what}: the upgraded state has ${differenceText(found, wanted)}`);
   }
 
-  #tooEarly(command: unknown, what: string, cause?: unknown): void {
-    const text = `${valueText(command)} is sent before version ${this.#next?.version} is in force, and the previous version ${what}`;
-    this.#report("version", text, cause);
+  /** Runs a function that must change neither the state nor the copy of its root, which later reads get, too. */
+  #reading<Value>({ view, state }: Machine, reader: string, run: () => Value): Value {
+    const changedPart = recordState(view, state.value);
+    try {
+      return run();
+    } finally {
+      const path = changedPart();
+      if (path !== undefined)
+        this.#report({ property: "read", text: `${path} was changed by ${reader}` });
+    }
   }
 
   #guarded<Value>(name: string, run: () => Value): Value {
     try {
       return run();
-    } catch (error) {
-      this.#report("exception", `${name} has a bug: ${describeThrown(error)}`, error);
-      throw error;
+    } catch (cause) {
+      const text = `${name} has a bug: ${describeThrown(cause)}`;
+      this.#report({ property: "exception", text, cause });
+      throw cause;
     }
   }
-}
-
-function thrownBy(run: () => unknown): { readonly error: unknown } | undefined {
-  try {
-    return void run();
-  } catch (error) {
-    return { error };
-  }
-}
-
-function storable(command: unknown): unknown {
-  lineOf(command, 1);
-  return command;
-}
-
-/** Unlike `structuredClone`, it keeps a `Buffer`. */
-function cloned<Value>(value: Value): Value {
-  return deserialize(serialize(value)) as Value;
 }
 
 function textOf(value: unknown): string {
@@ -196,13 +149,4 @@ function textOf(value: unknown): string {
     // A state may have cycles.
     return inspect(value, IN_FULL);
   }
-}
-
-/** Describes a state without the order of its keys and without rounding errors, in which two correct versions can differ. */
-function meaningOf(state: object): string {
-  const text = inspect(state, { ...IN_FULL, sorted: true });
-  return text.replaceAll(
-    /-?\d+\.\d+(?:e-\d+)?/g,
-    (digits) => `${Number(Number(digits).toFixed(6))}`,
-  );
 }

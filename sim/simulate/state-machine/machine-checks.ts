@@ -94,7 +94,7 @@ export class MachineChecks {
       { id: `c${client + 1}`, slot: undefined },
       async () => {
         // Until the log has `initial`, a member answers from that of its own release.
-        const isReleasing = isRead && this.#options.definition?.previous !== undefined;
+        const isReleasing = isRead && this.#options.rollsOut === true;
         if (isReleasing && innerOf(await this.#replays.at(index))?.header.version === 0)
           return undefined;
         const expected = isRead

@@ -1,11 +1,9 @@
-// @ts-nocheck
 /** Runs the user's workload: one call for each planned operation of the schedule, each with its own random numbers. */
 
 import { addressOf, type ClientPlan } from "../../simulator/schedule/schedule.ts";
 import { readRules, type NodeReadOptions } from "../../../src/raft/node/call.ts";
 import type { Answered, Applied } from "../../../src/raft/interfaces/results.ts";
 import { DECODE_RESULT, type StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import { commandFrom } from "../../../src/raft/json/commands.ts";
 import { isRaftError, messageOf, RaftError } from "../../../src/raft/errors.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../../simulator/cluster/application.ts";
 import { SimClientLink } from "../../simulator/network/client-link.ts";
@@ -14,23 +12,29 @@ import { Rng } from "../../simulator/util/random.ts";
 import type { Actor } from "../../simulator/engine/scheduler.ts";
 import { newOperation } from "../../simulator/engine/trace.ts";
 import { isCausedByFaults, CustomClient, type Done } from "../client.ts";
-import { kept, requestText, valueText, type CustomOperation, type Request } from "../operation.ts";
-import type { CustomOptions, SimulatedClient } from "../options.ts";
+import { kept, NamedCall, requestText, valueText } from "../operation.ts";
+import type { CustomOperation, Request } from "../operation.ts";
+import type { SimulatedClient } from "../options.ts";
 import type { Exchange } from "./connection.ts";
 import { PlannedCalls, sleep } from "../planned-calls.ts";
 import { throwIfInvalid } from "../../../src/raft/util/check-options.ts";
 
-type Decode = (value: unknown) => unknown;
+type Decode = (value: never) => unknown;
+
+/** The calls of a client, for any state machine. `decode` converts the result of a `NamedCall`. */
+export interface Calls extends Pick<SimulatedClient<StateMachine>, "read"> {
+  readonly propose: (command: Uint8Array | NamedCall, decode?: Decode) => Promise<Applied<unknown>>;
+}
+
+type Context = SimulatedClient<StateMachine, unknown> & Calls;
 
 export interface CustomWorkloadParts {
   readonly world: WorkloadWorld<CustomOperation>;
-  readonly workload: CustomOptions["workload"];
+  readonly workload: (client: Context) => unknown;
   readonly model: unknown;
   readonly exchange: Exchange;
   /** Whether a leader can write without a call. */
   readonly leaderWrites: boolean;
-  /** Returns the version of the definition that is in force. */
-  readonly version: () => number;
   /** The workload threw an error. */
   readonly onThrow: (error: unknown, client: number) => void;
   /** A call of the workload exceeded `MAX_ACTIONS`. */
@@ -47,8 +51,6 @@ interface Client {
 interface WorkloadCall {
   readonly client: Omit<Client, "clock">;
   readonly deadlineMs: number;
-  /** The version in force when the call began. */
-  readonly version: number;
   /** Number of uses of `propose`, `read` and `sleep`. */
   actions: number;
 }
@@ -98,13 +100,10 @@ export class CustomWorkload implements Workload<CustomOperation> {
   }
 
   /** Returns the calls of a script. They are recorded and checked like those of the workload. */
-  callsOf(
-    number: number,
-    calls: Client["calls"],
-  ): Pick<SimulatedClient<StateMachine>, "propose" | "read"> {
-    const call = { client: { number, calls }, deadlineMs: Infinity, version: 0, actions: 0 };
+  callsOf(number: number, calls: Client["calls"]): Calls {
+    const call = { client: { number, calls }, deadlineMs: Infinity, actions: 0 };
     return {
-      propose: (command) => this.#propose(call, command),
+      propose: (command, decode) => this.#propose(call, command, decode),
       read: (query, options) => this.#read(call, query, options),
     };
   }
@@ -134,18 +133,15 @@ export class CustomWorkload implements Workload<CustomOperation> {
     return { number, calls, clock };
   }
 
-  #contextOf(
-    client: Client,
-    id: number,
-    deadlineMs: number,
-  ): SimulatedClient<StateMachine, unknown> {
+  #contextOf(client: Client, id: number, deadlineMs: number): Context {
     const { model, world } = this.#parts;
-    const call: WorkloadCall = { client, deadlineMs, version: this.#parts.version(), actions: 0 };
+    const call: WorkloadCall = { client, deadlineMs, actions: 0 };
     return {
       client: client.number,
       model,
       random: new Rng(world.schedule.seed, `call ${id}`),
-      propose: (command) => this.#bounded(call, () => this.#propose(call, command)),
+      propose: (...given: Parameters<Calls["propose"]>) =>
+        this.#bounded(call, () => this.#propose(call, ...given)),
       read: (query, options) => this.#bounded(call, () => this.#read(call, query, options)),
       sleep: (ms) => this.#bounded(call, () => sleep(client.clock, ms)),
     };
@@ -161,24 +157,21 @@ export class CustomWorkload implements Workload<CustomOperation> {
     return new Promise(() => undefined);
   }
 
-  async #propose(call: WorkloadCall, command: Uint8Array): Promise<Applied<unknown>> {
-    if (!(command instanceof Uint8Array)) {
-      const text = `a command must be a Uint8Array, not ${typeof command}: encode it first`;
+  async #propose(
+    call: WorkloadCall,
+    given: Uint8Array | NamedCall,
+    decodeNamed?: Decode,
+  ): Promise<Applied<unknown>> {
+    if (!(given instanceof Uint8Array || given instanceof NamedCall)) {
+      const text = `a command must be a Uint8Array, not ${typeof given}: encode it first`;
       throw new RaftError("RAFT_INVALID_COMMAND", text);
     }
-    const request = { type: "propose", command: new Uint8Array(command) } as const;
-    const decode = Reflect.get(command, DECODE_RESULT) as Decode | undefined;
-    const inForce = this.#parts.version();
-    try {
-      const { index, value } = await this.#request(call, request, decode);
-      return { index, result: decode === undefined ? value : decode(value) };
-    } catch (error) {
-      // The switch can overtake any command, but one that is ahead of the switch is a mistake.
-      const { version = 0 } = commandFrom(Buffer.from(command).toString()) ?? {};
-      if (isRaftError(error, "RAFT_OTHER_RELEASE") && call.version <= version && version <= inForce)
-        this.#excused.add(error);
-      throw error;
-    }
+    const [command, decode] =
+      given instanceof NamedCall
+        ? [given, decodeNamed]
+        : [new Uint8Array(given), Reflect.get(given, DECODE_RESULT) as Decode | undefined];
+    const { index, value } = await this.#request(call, { type: "propose", command }, decode);
+    return { index, result: decode === undefined ? value : decode(value as never) };
   }
 
   async #read(
@@ -234,7 +227,7 @@ export class CustomWorkload implements Workload<CustomOperation> {
 /** Describes a result as its caller gets it. That of a definition travels as text, which can stand for a refusal. */
 function answerText(value: unknown, decode: Decode | undefined): string {
   try {
-    return `returns ${valueText(decode === undefined ? value : decode(value))}`;
+    return `returns ${valueText(decode === undefined ? value : decode(value as never))}`;
   } catch (error) {
     return `rejects: ${messageOf(error)}`;
   }

@@ -12,9 +12,9 @@ export async function simulation() {
       jsonState({
         name: "test",
         initial: { total: 0 },
-        apply: (state, add) => (state.total += add),
+        commands: { add: (state, n) => (state.total += n) },
       }),
-    workload: ({ propose }) => propose(jsonCommand(1)),
+    workload: ({ propose }) => propose(jsonCommand("add", 1)),
   });
   const jobs = await simulate({
     ...options,

@@ -2,8 +2,15 @@
 // @module-tag slow
 
 import { expect, onTestFinished, test, vi } from "vitest";
+import { z } from "zod";
 import { simulate } from "../../../sim/simulate/index.ts";
-import { isRefusal, jsonCommand, jsonState, Refusal } from "../../../src/raft/index.ts";
+import {
+  defineState,
+  isRefusal,
+  jsonCommand,
+  jsonState,
+  Refusal,
+} from "../../../src/raft/index.ts";
 
 const SHORT = { durationMs: 800, shrinkRuns: 0, seed: 20 };
 
@@ -17,11 +24,11 @@ test("a correct definition passes, with typed commands, results and reads", asyn
     machine: {
       name: "test",
       initial: { seen: new Set<number>(), max: Infinity },
-      apply: ({ seen }, n: number) => seen.add(n),
+      commands: { see: ({ seen }, n: number) => seen.add(n) },
     },
     async workload({ propose, read, random }) {
       const n = random.below(9);
-      expect((await propose(n)).has(n)).toBe(true);
+      expect((await propose("see", n)).has(n)).toBe(true);
       expect(await read(({ seen }) => seen.has(n))).toBe(true);
     },
     invariant: ({ machine }) => expect(machine.query().max).toBe(Infinity),
@@ -39,10 +46,10 @@ test.each([1, 2, 3])("a counter outside of the state is found with seed %i", asy
       return jsonState({
         name: "test",
         initial: { id: 0 },
-        apply: (state) => void (state.id = ++next),
+        commands: { next: (state) => void (state.id = ++next) },
       });
     },
-    workload: ({ propose }) => propose(jsonCommand(1)),
+    workload: ({ propose }) => propose(jsonCommand("next")),
     invariant: ({ machine }) => expect(machine.query().id).toBeGreaterThan(0),
   });
 
@@ -57,31 +64,38 @@ test("the report shows a difference at the end of a long state, also without fau
     machine() {
       let next = 0;
       const initial = { a: "a".repeat(300), id: 0 };
-      return jsonState({ name: "test", initial, apply: (state) => void (state.id = ++next) });
+      return jsonState({
+        name: "test",
+        initial,
+        commands: { next: (state) => void (state.id = ++next) },
+      });
     },
-    workload: ({ propose }) => propose(jsonCommand(1)),
+    workload: ({ propose }) => propose(jsonCommand("next")),
   });
 
   await expect(running).rejects.toThrow(/restarts from the snapshot.*state.id is \d+ instead of/);
 });
 
-test.each<[string, (list: unknown[]) => unknown]>([
+test.each<[string, (list: unknown[], input: object) => unknown]>([
   ["state[0] is an instance of RegExp", (list) => list.push(/a/)],
-  ["apply has changed the state, and then refused", (list) => list.push(1) && refuse()],
-  ["apply has a bug", () => JSON.parse("{")],
-])("the report says that %s, after some progress and with plain JSON", async (text, apply) => {
+  [
+    'add {"n":1} has changed the state, and then refused with NO',
+    (list) => list.push(1) && refuse(),
+  ],
+  ["the command add has a bug", () => JSON.parse("{")],
+])("the report says that %s, after some progress and with plain JSON", async (text, add) => {
   const write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
   onTestFinished(() => write.mockRestore());
 
   const running = simulate({
     ...SHORT,
     shrinkRuns: 2,
-    machine: { name: "test", initial: [] as unknown[], apply },
-    workload: ({ propose }) => propose({ type: "add" }),
+    machine: { name: "test", initial: [] as unknown[], commands: { add } },
+    workload: ({ propose }) => propose("add", { n: 1 }),
   });
 
   await expect(running).rejects.toThrow(text);
-  await expect(running).rejects.toThrow('propose {"type":"add"}');
+  await expect(running).rejects.toThrow('propose add {"n":1}');
   expect(write).toHaveBeenCalledWith(expect.stringContaining("1 of at most 2"));
 });
 
@@ -89,7 +103,7 @@ const CALM = { profile: "calm", members: 3, shrinkRuns: 0, seed: 1, callsPerSeco
 const list = {
   name: "list",
   initial: [0],
-  apply: (state: number[], n: number) => (n < 0 ? refuse() : state.push(n)),
+  commands: { push: (state: number[], n: number) => (n < 0 ? refuse() : state.push(n)) },
 };
 
 test("a refusal reaches the workload of a jsonState with its fields", async () => {
@@ -99,8 +113,8 @@ test("a refusal reaches the workload of a jsonState with its fields", async () =
     ...CALM,
     machine: () => jsonState(list),
     async workload({ propose }) {
-      expect((await propose(jsonCommand(1))).result).toBeTypeOf("number");
-      await propose(jsonCommand(-1)).catch(
+      expect((await propose(jsonCommand("push", 1))).result).toBeTypeOf("number");
+      await propose(jsonCommand("push", -1)).catch(
         (error) => isRefusal(error, "NO") && refusals.push(error.fields),
       );
     },
@@ -111,26 +125,80 @@ test("a refusal reaches the workload of a jsonState with its fields", async () =
 
 const reducer = ({ total }: { total: number }, n: number) => ({ total: total + n });
 
-test("a reducer as apply fails, and passes with the advice", async () => {
-  const run = (apply: typeof reducer) =>
+test("a reducer as a command fails, and passes with the advice", async () => {
+  const run = (add: typeof reducer) =>
     simulate({
       ...CALM,
-      machine: { name: "sum", initial: { total: 0 }, apply },
-      workload: ({ propose }) => propose(1),
+      machine: { name: "sum", initial: { total: 0 }, commands: { add } },
+      workload: ({ propose }) => propose("add", 1),
     });
 
   await expect(run(reducer)).rejects.toThrow("no command has changed the state");
-  await run((state, command) => Object.assign(state, reducer({ ...state }, command)));
+  await run((state, input) => Object.assign(state, reducer({ ...state }, input)));
 });
 
-test("a read that sorts a large state fails", async () => {
-  const running = simulate({
+const readSorted = (method: "sort" | "toSorted") =>
+  simulate({
     ...CALM,
-    machine: { ...list, initial: Array.from({ length: 6000 }, () => 0) },
-    workload: ({ read }) => read((state) => void Array.prototype.sort.call(state)),
+    durationMs: 500,
+    machine: { ...list, initial: Array.from({ length: 6000 }, (_, n) => 6000 - n) },
+    async workload({ propose, read }) {
+      await read((state) => (state as number[])[method]((a, b) => a - b)[0]);
+      await propose("push", 1);
+    },
   });
 
-  await expect(running).rejects.toThrow("a read must not change the state");
+test("a read that sorts a large state fails, and passes with the advice", async () => {
+  await expect(readSorted("sort")).rejects.toThrow(
+    /^read: state\[0\] was changed by read \(state\) => .*\n.*toSorted/,
+  );
+  await readSorted("toSorted");
+});
+
+const counter = {
+  name: "counter",
+  initial: { total: 0 },
+  commands: { add: (state: { total: number }) => (state.total += 1) },
+};
+const change = (state: object): undefined => void Object.assign(state, { total: -1 });
+
+test("a read that changes the copy of the root fails, also if it throws and the workload catches that", async () => {
+  const running = simulate({
+    ...CALM,
+    machine: counter,
+    workload: ({ read }) => read((state) => change(state) ?? refuse()).catch(() => undefined),
+  });
+
+  await expect(running).rejects.toThrow("read: state.total was changed by read");
+});
+
+test.each(["query", "whileLeading"])("a %s that changes the state fails", async (name) => {
+  const running = simulate({
+    ...CALM,
+    machine: () => jsonState({ ...counter, [name]: change }),
+    workload: ({ read }) => read(),
+  });
+
+  await expect(running).rejects.toThrow(`read: state.total was changed by ${name}`);
+});
+
+test("a read gets plain objects, and a new root after each change", async () => {
+  const totals = new WeakMap<object, number>();
+
+  const { answered } = await simulate({
+    ...CALM,
+    machine: counter,
+    async workload({ propose, read }) {
+      const total = await propose("add");
+      const remembered = await read((state) => {
+        if (!totals.has(state)) totals.set(state, structuredClone(state).total);
+        return totals.get(state);
+      });
+      expect(remembered).toBeGreaterThanOrEqual(total);
+    },
+  });
+
+  expect(answered).toBeGreaterThan(0);
 });
 
 const atEnd = ({ machines }: { machines: ReadonlyMap<string, { query(): number[] }> }) =>
@@ -141,109 +209,96 @@ test("whileLeading runs as a part of a definition, and as an option", async () =
 
   await simulate({
     ...CALM,
-    machine: { ...list, whileLeading: () => 0 },
-    workload: ({ propose }) => propose(1),
+    machine: { ...list, whileLeading: (state) => (state.at(-1) === 0 ? undefined : ["push", 0]) },
+    workload: ({ propose }) => propose("push", 1),
     atEnd,
   });
   await simulate({
     ...CALM,
     machine: () => jsonState(list),
-    whileLeading: (_, machine) => (machine.query().at(-1) === 0 ? undefined : jsonCommand(0)),
-    workload: ({ propose }) => propose(jsonCommand(1)),
+    whileLeading: (_, machine) =>
+      machine.query().at(-1) === 0 ? undefined : jsonCommand("push", 0),
+    workload: ({ propose }) => propose(jsonCommand("push", 1)),
     atEnd,
   });
 });
 
-type Sale = { euros: number } | { cents: number };
-const v1 = {
-  name: "till",
-  initial: { euros: 0 },
-  apply: (state: { euros: number }, sale: { euros: number }) => void (state.euros += sale.euros),
-};
-const v2 = {
-  name: "till",
-  version: 2,
-  previous: v1,
-  initial: { cents: 0 },
-  upgrade: (old: { euros: number }) => ({ cents: 100 * old.euros }),
-  apply: (state: { cents: number }, sale: Sale) =>
-    void (state.cents += "cents" in sale ? sale.cents : 100 * sale.euros),
-};
-
-test("a correct release is withdrawn and rolled out, and most runs reach the switch", async () => {
-  const runs: { code: Record<string, string>; version: number }[] = [];
-
-  await simulate({
-    runs: 6,
-    callsPerSecond: 10,
-    shrinkRuns: 0,
-    machine: v2,
-    model: (): (typeof runs)[0] => (runs[runs.length] = { code: {}, version: 1 }),
-    async workload({ propose, read, version }) {
-      await propose({ euros: 0.07 });
-      await read((state) => ("cents" in state ? state.cents : state.euros), {
-        consistency: "local",
-      });
-      if ((await version()) >= 2) await propose({ cents: 50 }, { version: 2 });
-    },
-    invariant({ machine, member, model }) {
-      model.code[member] = `${model.code[member] ?? ""}${machine.formatVersion}`;
-      model.version = Math.max(model.version, machine.version());
-    },
-  });
-
-  expect(runs.filter(({ version }) => version === 2).length).toBeGreaterThan(runs.length / 2);
-  expect(runs.flatMap(({ code }) => Object.values(code)).join()).toMatch(/12+1+2/);
-});
-
-test.each<[string, object]>([
-  ["gives it another meaning", {}],
-  ["ignores it", { apply: () => undefined }],
-  ["refuses it with NO", { apply: refuse }],
-  ["throws", { apply: () => JSON.parse("{") }],
-  ["rejects it in check", { check: () => false }],
-])("a new command is found if the previous version %s", async (text, old) => {
+test.each<[string, unknown]>([
+  ["it must return [name, input], not 0", 0],
+  ['version 1 is in force, and has no command "pop"', ["pop"]],
+  ["input is a symbol", ["push", Symbol("one")]],
+])("a wrong command of whileLeading is reported: %s", async (text, due) => {
   const running = simulate({
     ...CALM,
-    machine: { ...v2, previous: { ...v1, ...old } },
-    workload: ({ propose }) => propose({ cents: 50 }).catch(() => undefined),
+    machine: { ...list, whileLeading: () => due as never },
+    workload: ({ propose }) => propose("push", 1),
   });
 
-  await expect(running).rejects.toThrow(
-    `before version 2 is in force, and the previous version ${text}`,
+  await expect(running).rejects.toThrow(`whileLeading has a bug: ${text}`);
+});
+
+const notes = defineState({
+  name: "notes",
+  initial: { hosts: new Map<string, string>() },
+  commands: {
+    add: {
+      input: z.object({
+        id: z.string().default(() => crypto.randomUUID()),
+        url: z.union([z.string(), z.instanceof(URL)]).transform((url) => new URL(url).host),
+      }),
+      run: ({ hosts }, { id, url }) => (hosts.set(id, url), id),
+    },
+  },
+  whileLeading: ({ hosts }) => (hosts.size % 5 === 1 ? ["add", { url: "http://due" }] : undefined),
+});
+
+test("a member parses each input under faults, with random defaults and a class as input", async () => {
+  const misfits: unknown[] = [];
+
+  const { answered } = await simulate({
+    ...SHORT,
+    runs: 2,
+    machine: notes,
+    async workload({ propose, read }) {
+      const id = await propose("add", { url: new URL("http://host/path") });
+      expect(await read(({ hosts }) => hosts.get(id))).toBe("host");
+      await propose("add", { url: 7 as never }).catch((error) => misfits.push(error));
+    },
+  });
+
+  expect(answered).toBeGreaterThan(0);
+  expect(misfits).toContainEqual(
+    expect.objectContaining({
+      code: "RAFT_INVALID_COMMAND",
+      outcome: "rejected",
+      issues: [expect.objectContaining({ path: ["url"] })],
+    }),
   );
 });
 
-test("a command that names a version too early is found", async () => {
-  const running = simulate({
-    ...CALM,
-    machine: v2,
-    workload: ({ propose }) => propose({ cents: 50 }, { version: 2 }),
-  });
-
-  await expect(running).rejects.toThrow("only if `await version()` allows it");
-});
-
-test("a command may change its meaning if the call names the version", async () => {
+test("the member of a jsonState parses the input of a command", async () => {
   const { answered } = await simulate({
     ...CALM,
-    machine: { ...v2, apply: (state) => void (state.cents += 1) },
-    workload: async ({ propose, version }) => propose({ euros: 1 }, { version: await version() }),
+    machine: () => jsonState(notes),
+    async workload({ propose }) {
+      const { result } = await propose(jsonCommand("add", { url: "http://host/path" }));
+      expect(result).toHaveLength(36);
+    },
   });
 
   expect(answered).toBeGreaterThan(0);
 });
 
-test.each<[string, object]>([
-  ["upgrade has a bug: the command was refused", { upgrade: refuse }],
-  ["upgrade has a bug: upgrade must return the whole new state", { upgrade: () => ({}) }],
-  ["whileLeading has a bug", { whileLeading: refuse }],
-])("the report says that %s", async (text, bug) => {
+test.each<[string, unknown[]]>([
+  ["the input of add does not fit its schema", ["add", {}]],
+  ['has no command "ad"', ["ad"]],
+  ["version", ["add", { url: "http://host" }, { version: 1 }]],
+])("a wrong call that the workload does not catch is reported: %s", async (text, call) => {
   const running = simulate({
     ...CALM,
-    machine: { ...v2, ...bug },
-    workload: ({ propose }) => propose({ euros: 1 }),
+    machine: notes,
+    workload: ({ propose }) => Reflect.apply(propose, undefined, call),
   });
 
-  await expect(running).rejects.toThrow(text);
+  await expect(running).rejects.toThrow(RegExp(`^workload: .*${text}`));
 });

@@ -1,28 +1,31 @@
 import { expect, test } from "vitest";
+import { z } from "zod";
 import { scenario, simulate } from "../../../sim/simulate/index.ts";
 import type { ScenarioCluster, SimulationError } from "../../../sim/simulate/index.ts";
-import { Refusal } from "../../../src/raft/json/definition.ts";
+import { defineState, Refusal, type RaftError } from "../../../src/raft/index.ts";
 import { defineMachine } from "../../../src/store/protocol/define-machine.ts";
 import { Journal } from "../../support/journal.ts";
 
 const sum = {
   name: "sum",
   initial: { total: 0 },
-  apply: (state: { total: number }, add: number) => (state.total += add),
+  commands: { add: (state: { total: number }, n: number) => (state.total += n) },
 };
 
 const sumOf = (version: number) => ({
   ...sum,
   version,
-  apply: (state: { total: number }, add: number) => (state.total += add * version),
+  commands: { add: (state: { total: number }, n: number) => (state.total += n * version) },
 });
 
 const seat = {
   name: "seat",
   initial: {},
-  apply(_: object, name: string) {
-    if (name === "bob") throw new Refusal("taken");
-    return name === "nobody" ? undefined : name;
+  commands: {
+    take(_: object, name: string) {
+      if (name === "bob") throw new Refusal("taken");
+      return name === "nobody" ? undefined : name;
+    },
   },
 };
 
@@ -63,9 +66,46 @@ test("each version comes into force when the last member has restarted with it @
         });
         await cluster.advance(5000);
       }
-      expect(await (await cluster.leader()).propose(1)).toBe(version === 2 ? 2 : 5);
+      expect(await (await cluster.leader()).propose("add", 1)).toBe(version === 2 ? 2 : 5);
     }
   }));
+
+test("a new name is rejected until the switch, and its schema then parses the input @slow", () => {
+  const input = z.object({ by: z.int().default(2) });
+  const next = defineState({
+    ...sum,
+    version: 2,
+    previous: sum,
+    commands: { ...sum.commands, times: { input, run: (state, { by }) => (state.total *= by) } },
+  });
+  return scenario({ machine: sum }, async (cluster) => {
+    await (await cluster.leader()).propose("add", 3);
+    for (const member of cluster.members) {
+      const released = await cluster.restart(member, { machine: next });
+      await cluster.advance(5000);
+      const leader = await released.leader();
+      const result = await leader.propose("times", {}).catch((error: RaftError) => error.code);
+      expect(result).toBe(member === cluster.members.at(-1) ? 6 : "RAFT_OTHER_RELEASE");
+    }
+  });
+});
+
+test("a member without data does not reject a name that only its own version lacks @slow", () =>
+  scenario({ machine: sum }, async (cluster) => {
+    const member = await cluster.leader();
+    await cluster.restart(member, { machine: { ...sum, version: 2, previous: sum, commands: {} } });
+    await cluster.loseDisk(member);
+    await expect(member.propose("add", 1)).rejects.toMatchObject({ code: "RAFT_NOT_LEADER" });
+  }));
+
+test("a read that changes the state fails a scenario @slow", async () => {
+  const { message } = await failureOf(
+    scenario({ machine: { ...sum, initial: { total: 0, last: { at: 0 } } } }, async (cluster) =>
+      (await cluster.leader()).read(({ last }) => Object.assign(last, { at: 1 })),
+    ),
+  );
+  expect(message).toMatch(/^read: state.last.at was changed by read/);
+});
 
 test("the store runs new machines after restarts, and a failure lists the calls of db @slow", async () => {
   const { story, cause } = await failureOf(
@@ -84,13 +124,19 @@ test("the store runs new machines after restarts, and a failure lists the calls 
 
 test("commands get the time of the leader's clock, and the script gets the right time @slow", () =>
   scenario(
-    { machine: { name: "time", initial: {}, apply: (_, __: number, { time }) => time } },
+    {
+      machine: {
+        name: "time",
+        initial: {},
+        commands: { time: (_, __: undefined, { time }) => time },
+      },
+    },
     async (cluster) => {
       const [leader, start] = [await cluster.leader(), Date.now()];
-      const before = await leader.propose(0);
+      const before = await leader.propose("time");
       cluster.setClock(leader, { speed: 2 });
       await cluster.advance(10_000);
-      expect((await leader.propose(0)) - before).toBeCloseTo(20_000, -3);
+      expect((await leader.propose("time")) - before).toBeCloseTo(20_000, -3);
       expect(Date.now() - start).toBeCloseTo(10_000, -3);
     },
   ));
@@ -116,15 +162,16 @@ test.each<[string, (cluster: ScenarioCluster) => unknown]>([
   expect(message).toContain(`stuck: after 2000 ms, the script still waits for ${what}`);
 });
 
-test("a clock in apply is reported with its path, and in the same way for the same seed @slow", async () => {
+test("a clock in a command is reported with its path, and in the same way for the same seed @slow", async () => {
   const initial = { users: new Map<string, { at: number }[]>() };
-  const apply = (state: typeof initial, user: string) =>
+  const visit = (state: typeof initial, user: string) =>
     void state.users.set(user, [{ at: Date.now() }]);
   const run = async (seed: number) =>
     (
       await failureOf(
-        scenario({ machine: { name: "visits", initial, apply }, seed }, async (cluster) =>
-          (await cluster.leader()).propose("ann"),
+        scenario(
+          { machine: { name: "visits", initial, commands: { visit } }, seed },
+          async (cluster) => (await cluster.leader()).propose("visit", "ann"),
         ),
       )
     ).message;
@@ -146,7 +193,7 @@ test("the story of a failed invariant lists all calls that led to it @slow", asy
       profile: "calm",
       callsPerSecond: 5,
       shrinkRuns: 0,
-      workload: ({ propose }) => propose(1),
+      workload: ({ propose }) => propose("add", 1),
       invariant: ({ machine }) => expect(machine.query().total).toBeLessThan(8),
     }),
   );
@@ -156,24 +203,25 @@ test("the story of a failed invariant lists all calls that led to it @slow", asy
 test("the story of a long script ends with its last calls and faults @slow", async () => {
   const machine = {
     ...sum,
-    apply: (state: { total: number }, add: number) => void (state.total = Date.now() + add),
+    commands: { add: (state: { total: number }, n: number) => void (state.total = Date.now() + n) },
   };
   const { story } = await failureOf(
     scenario({ machine }, async (cluster) => {
       for (let n = 0; n < 13; n += 1) await cluster.restart(await cluster.leader());
       const leader = await cluster.leader();
-      await leader.propose(1);
+      await leader.propose("add", 1);
       await cluster.crash(leader);
     }),
   );
-  expect(story).toMatch(/calls propose 1\n[^]*n\d crashes/);
+  expect(story).toMatch(/calls propose add 1\n[^]*n\d crashes/);
   expect(story).not.toContain("0 faults");
 });
 
 test("the story shows results and refusals as the caller gets them @slow", async () => {
   const { story } = await failureOf(
     scenario({ machine: seat }, async (cluster) => {
-      for (const name of ["nobody", "ann", "bob"]) await (await cluster.leader()).propose(name);
+      for (const name of ["nobody", "ann", "bob"])
+        await (await cluster.leader()).propose("take", name);
     }),
   );
   expect(story).toMatch(
@@ -186,7 +234,9 @@ test.each([
   ["a promise", async () => undefined],
 ])("an invariant that returns %s fails @slow", async (what, invariant: () => unknown) => {
   await expect(
-    scenario({ machine: sum, invariant }, async (cluster) => (await cluster.leader()).propose(1)),
+    scenario({ machine: sum, invariant }, async (cluster) =>
+      (await cluster.leader()).propose("add", 1),
+    ),
   ).rejects.toThrow(RegExp(`invariant failed on .* has returned ${what}`));
   await expect(scenario({ invariant }, ({ db }) => db.put("a", "b"))).rejects.toThrow(
     `has returned ${what}`,
@@ -200,7 +250,7 @@ test("an atEnd that returns false fails @slow", async () => {
       profile: "calm",
       runs: 1,
       shrinkRuns: 0,
-      workload: ({ propose }) => propose(1),
+      workload: ({ propose }) => propose("add", 1),
       atEnd: async () => false,
     }),
   ).rejects.toThrow("has returned false");
@@ -224,7 +274,7 @@ test("a type error is reported at the wrong option, and not at the definition", 
   await expect(
     simulate({
       machine: sum,
-      workload: ({ propose }) => propose(1),
+      workload: ({ propose }) => propose("add", 1),
       // @ts-expect-error -- It must be a number.
       runs: "3",
     }),
