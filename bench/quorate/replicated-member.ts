@@ -1,4 +1,3 @@
-// @ts-nocheck
 /**
  * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is `counter`, `level`, `bank` or the file of `--machine`, and
  * OPTIONS is a `MemberOptions` as JSON.
@@ -9,7 +8,8 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { Rng } from "../../sim/simulator/util/random.ts";
 import { messageOf } from "../../src/raft/errors.ts";
-import type { Definition, Storage, Transport } from "../../src/raft/index.ts";
+import type { Replicated, Storage, Transport } from "../../src/raft/index.ts";
+import type { AnyCommands } from "../../src/raft/json/definition.ts";
 import { orReject } from "../../src/raft/util/promises.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { settle, type Target } from "../load/target.ts";
@@ -18,11 +18,16 @@ import type { MemberOptions } from "./embedded-cluster.ts";
 
 type Place = Readonly<Record<"id" | "address" | "folder", string>>;
 
+/** The calls of a member, for any definition or state machine. */
+interface Calls extends Pick<Replicated<object, never>, "node" | "ready" | "read" | "version"> {
+  readonly propose: (command: unknown, input?: unknown) => Promise<unknown>;
+}
+
 /** The exports of the file of `--machine`. */
 interface Subject {
   /** A definition, or a function that returns a `StateMachine`. */
   readonly machine: object | (() => object);
-  readonly workload: (client: { propose: (command: unknown) => Promise<unknown> }) => unknown;
+  readonly workload: (client: Pick<Calls, "propose">) => unknown;
   readonly storage?: (place: Place) => Storage | Promise<Storage>;
   readonly transport?: (place: Place) => Transport | Promise<Transport>;
 }
@@ -43,9 +48,9 @@ const counter: Subject = {
   machine: {
     name: "counter",
     initial: { total: 0 },
-    apply: (state: { total: number }, add: number) => (state.total += add),
+    commands: { add: (state: { total: number }, add: number) => (state.total += add) },
   },
-  workload: ({ propose }) => propose(1),
+  workload: ({ propose }) => propose("add", 1),
 };
 const level: Subject = {
   ...counter,
@@ -60,19 +65,21 @@ const bank: Subject = {
   machine: {
     name: "bank",
     initial: { accounts },
-    apply(state: { accounts: typeof accounts }, transfer: Transfer) {
-      const [from, to] = [state.accounts.get(transfer.from), state.accounts.get(transfer.to)];
-      if (from === undefined || to === undefined || from.balance < transfer.amount)
-        return { ok: false };
-      from.balance -= transfer.amount;
-      to.balance += transfer.amount;
-      return { ok: true, balance: from.balance };
+    commands: {
+      transfer(state: { accounts: typeof accounts }, transfer: Transfer) {
+        const [from, to] = [state.accounts.get(transfer.from), state.accounts.get(transfer.to)];
+        if (from === undefined || to === undefined || from.balance < transfer.amount)
+          return { ok: false };
+        from.balance -= transfer.amount;
+        to.balance += transfer.amount;
+        return { ok: true, balance: from.balance };
+      },
     },
   },
   workload({ propose }) {
     transfers += 1;
     const [from, to] = [accountOf(transfers), accountOf(7 * transfers + 1)];
-    return propose({ type: "transfer", id: `t${transfers}`, from, to, amount: 5 });
+    return propose("transfer", { id: `t${transfers}`, from, to, amount: 5 });
   },
 };
 
@@ -92,10 +99,8 @@ async function serve({ machine, workload, storage, transport }: Subject): Promis
     throw new Error("it must export machine and the function workload");
   const place = { id, folder, address: members.find((each) => each.id === id)?.address ?? "" };
   if (storage) await mkdir(folder, { recursive: true });
-  const replica = await raft.replicate<object, unknown, unknown>({
-    ...((typeof machine === "function"
-      ? { stateMachine: (machine as () => object)() }
-      : machine) as Definition<object, unknown, unknown>),
+  const replica = await replicate({
+    ...(typeof machine === "function" ? { stateMachine: (machine as () => object)() } : machine),
     id,
     peers: members.map((member) => `${member.id}=${member.address}`).join(),
     ...(storage ? { storage: await storage(place) } : { data: folder }),
@@ -122,6 +127,20 @@ async function serve({ machine, workload, storage, transport }: Subject): Promis
     () => process.exit(0),
   );
   tellParent({ type: "ready" });
+}
+
+/** Also runs a definition on a build from before named commands. That build gets the same function as `apply`, and the input as its command. */
+async function replicate(given: object): Promise<Calls> {
+  const start = raft.replicate as (options: object) => Promise<object> as (
+    options: object,
+  ) => Promise<Calls>;
+  const { commands, ...rest } = given as { commands?: AnyCommands };
+  if (commands === undefined || "defineState" in (raft as object)) return start(given);
+  const [apply, ...others] = Object.values(commands);
+  if (typeof apply !== "function" || others.length > 0)
+    throw new Error("the other build has no named commands, so it runs only one plain function");
+  const replica = await start({ ...rest, apply });
+  return { ...replica, propose: (_, input) => replica.propose(input) };
 }
 
 function accountOf(number: number): string {

@@ -88,7 +88,7 @@ test("a cluster of replicate is refused with the option that measures it", async
   await using member = await replicate({
     name: "own",
     initial: {},
-    apply() {},
+    commands: {},
     storage: memoryStorage(),
   });
 

@@ -182,11 +182,11 @@ test("--machine measures a user's definition with its storage, and names a missi
   const folder = await newFolder();
   const machine = `import { memoryStorage } from "${ROOT}dist/bundles/src/raft/index.js";
     export const storage = () => (console.log({ opened: true }), memoryStorage());
-    export const machine = { name: "list", initial: [], apply: (all, n) => (all[n] = n) };`;
+    export const machine = { name: "list", initial: [], commands: { set: (all, n) => (all[n] = n), size: (all) => all.length } };`;
   await writeFile(join(folder, "half.mjs"), machine);
   await writeFile(
     join(folder, "whole.mjs"),
-    `${machine} export const workload = ({ propose, random }) => propose(random.below(3));`,
+    `${machine} export const workload = ({ propose, random }) => propose("set", random.below(3));`,
   );
 
   const { stdout } = await bench(folder, "--clients 2 --machine whole.mjs");
