@@ -80,7 +80,7 @@ export async function withEntries(
   return { ...captured, index, time, logBytes, chunks: { [Symbol.asyncIterator]: () => steps } };
 }
 
-/** Implements `MachineHost.keepLog`. It has all applied entries. Rejects if the disk has no room. */
+/** Implements `MachineHost.keepLog`. It has all applied entries. Rejects if the disk has no room. @internal */
 export async function keepLog(
   { storage, stateMachineName, clock }: Settings,
   state: Readonly<RaftState>,

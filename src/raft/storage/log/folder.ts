@@ -41,7 +41,7 @@ export interface LogFolder {
   sync(): Promise<void>;
   /** Measures the disk space. Missing if the files are not on a disk. */
   readonly gauge?: DiskGauge;
-  /** Implements `Storage.openScratch`. */
+  /** Implements `Storage.openScratch`. @internal */
   openScratch?(): ScratchFile | undefined;
   /** Unlocks the folder. Calls after the first have no effect. */
   close(): Promise<void>;
