@@ -173,6 +173,7 @@ type Changed<Commands, Before> = {
 
 /** Compares by identity. Assignability would miss an optional field, and a mapped type overflows on a recursive schema. */
 type Same<A, B> =
+  // oxlint-disable-next-line typescript/no-unnecessary-type-parameters -- Only deferred conditions are compared by identity.
   (<X>() => X extends Voidless<A> ? 1 : 2) extends <X>() => X extends Voidless<B> ? 1 : 2
     ? true
     : false;

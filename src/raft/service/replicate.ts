@@ -89,14 +89,6 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
   waitForVersion(this: void, version: number, options?: CallOptions): Promise<void>;
 }
 
-/** Starts a member for a full `StateMachine` instead of a definition. Its results must be plain data, as `withClients` describes. */
-export function replicate<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
-  options: Pick<NodeOptions<Result, Query, Answer, Command>, "stateMachine" | "whileLeading"> &
-    ReplicateOptions,
-): Promise<
-  Replica<Command, Result> & { read(...asked: ReadArguments<Query, ReadOptions>): Promise<Answer> }
->;
-// The common form comes last, because TypeScript explains only why the last one does not fit.
 /**
  * Starts a member in this process. Without options, it is a durable cluster of one. For more members, set `peers` or `discover`,
  * or their environment variables.
@@ -111,6 +103,17 @@ export function replicate<Result, Query, Answer, Command extends Uint8Array = Ui
  * `RAFT_DATA_IN_USE`, `RAFT_WRONG_CLUSTER` if the folder does not fit `name` or `peers`, `RAFT_FORMAT_VERSION` if the definition has
  * other fields or commands than the version in force, or like `RaftNode.start`.
  */
+export function replicate<State extends object, Commands, Schemas, Previous = never>(
+  options: CheckedDefinition<State, Commands, Previous, Schemas> & ReplicateOptions,
+): Promise<Replicated<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>;
+/** Starts a member for a full `StateMachine` instead of a definition. Its results must be plain data, as `withClients` describes. */
+export function replicate<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
+  options: Pick<NodeOptions<Result, Query, Answer, Command>, "stateMachine" | "whileLeading"> &
+    ReplicateOptions,
+): Promise<
+  Replica<Command, Result> & { read(...asked: ReadArguments<Query, ReadOptions>): Promise<Answer> }
+>;
+// The common form comes twice. The first form decides whether `() => ["name"]` returns a tuple, and errors explain only the last one.
 export function replicate<State extends object, Commands, Schemas, Previous = never>(
   options: CheckedDefinition<State, Commands, Previous, Schemas> & ReplicateOptions,
 ): Promise<Replicated<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>;

@@ -75,6 +75,17 @@ test("each command of replicate has its own input and result", () => {
   expect(use).toBeDefined();
 });
 
+test("whileLeading needs no parameter", () => {
+  const use = () =>
+    replicate({
+      name: "ticks",
+      initial: { ticks: 0 },
+      commands: { add: (state, ticks: number) => (state.ticks += ticks) },
+      whileLeading: () => ["add", 1],
+    });
+  expect(use).toBeDefined();
+});
+
 test("a remote client gets the types of each command, and a node checks its input", () => {
   async function use() {
     const client = RaftClient.connect<typeof v2>("127.0.0.1:1");

@@ -29,18 +29,19 @@ async function lostIn(size: number, kills: number): Promise<unknown[]> {
     await killed;
 
     for (const bank of await banks.startAll("right"))
-      expect(await bank.ask("missing", booked)).toEqual([]);
+      lost.push(...((await bank.ask("missing", booked)) as number[]));
   }
   expect(booked.length).toBeGreaterThan(200 * kills);
+  return lost;
 }
 
 test.each([1, 3])(
   "%i members recover from 3 kills of all (only Linux: it has a boot id) @slow",
-  (size) => survives(size, 3),
+  async (size) => expect(await lostIn(size, 3)).toEqual([]),
 );
 
 test.each([1, 3])(
   "%i members recover from 100 kills of all (only Linux: it has a boot id) @nightly",
-  (size) => survives(size, 100),
+  async (size) => expect(await lostIn(size, 100)).toEqual([]),
   900_000,
 );
