@@ -113,6 +113,13 @@ export class RaftError extends Error {
   }
 }
 
+/** The error with which a snapshot ends if it would change a value. It does not stop the node. @internal */
+export class Unserializable extends RaftError {
+  constructor(problem: string) {
+    super("RAFT_UNSUPPORTED", `the state cannot be saved, because ${problem}`);
+  }
+}
+
 /** Creates the error of a command, read or call that certainly has no effect. */
 export function rejection(
   code: RaftErrorCode,

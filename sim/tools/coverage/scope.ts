@@ -21,7 +21,6 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/storage/log/inspection.ts",
     "raft/tables/level",
     "raft/util/folders.ts",
-    "raft/util/libc.ts",
   ],
   "threads and processes": [
     "store/embed/",

@@ -4,7 +4,6 @@
  */
 
 import type { LogIndex, NodeId, Term } from "../core/types.ts";
-import { RaftError } from "../errors.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { StateFiles } from "./state-files.ts";
@@ -192,13 +191,6 @@ export interface Supervised {
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;
   /** Runs if the node's option of this name returns nothing. */
   whileLeading: LeaderTask;
-}
-
-/** The error with which a snapshot ends if it would change a value. It does not stop the node. */
-export class Unserializable extends RaftError {
-  constructor(problem: string) {
-    super("RAFT_UNSUPPORTED", `the state cannot be saved, because ${problem}`);
-  }
 }
 
 /** The node of a `Supervised` machine. */

@@ -18,9 +18,9 @@ import { isProxy } from "node:util/types";
 import { getHeapStatistics } from "node:v8";
 import { crc32 } from "node:zlib";
 import { sortedByKey } from "../codec/text.ts";
-import { RaftError, rejection } from "../errors.ts";
+import { RaftError, rejection, Unserializable } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import { Unserializable, type MachineHost } from "../interfaces/extension.ts";
+import type { MachineHost } from "../interfaces/extension.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { isObject, sizeOf } from "../util/check-options.ts";
 import {

@@ -8,7 +8,7 @@ import { Discovery } from "./discovery/discovery.ts";
 import { Space } from "./disk-space.ts";
 import { Founder } from "./founding.ts";
 import type { Handlers, Host, Moment, Part, PartSettings } from "./part.ts";
-import { Search } from "./search.ts";
+import { Search } from "./peer-addresses.ts";
 import { Verifier } from "./verification/verifier.ts";
 import { WallClocks } from "./wall-clocks.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";

@@ -1,16 +1,21 @@
-/** The differences of processes between operating systems, above all on Windows. `folders.ts` has the differences of files. */
+/** The differences of processes between operating systems, above all on Windows, and calls of the C library. `folders.ts` has the differences of files. */
 
 import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { addressFrom, isLoopback } from "./address.ts";
 import type { LogOnce } from "./logging.ts";
+import { createRequire } from "node:module";
+import { arch, platform, totalmem } from "node:os";
+import { isMainThread } from "node:worker_threads";
+import type koffiModule from "koffi";
+import { cannotLoad } from "../errors.ts";
 
 export const IS_WINDOWS: boolean = process.platform === "win32";
 
 /** Whether SIGSTOP and SIGCONT exist. */
 export const CAN_PAUSE: boolean = !IS_WINDOWS;
 
-/** Whether the functions in `libc.ts` exist. */
+/** Whether `callLibc` works. */
 export const HAS_LIBC: boolean = !IS_WINDOWS;
 
 /** Names what makes a command read its credentials again, at the start of a sentence of its help. */
@@ -54,5 +59,92 @@ export function openFileLimit(): number {
   } catch {
     // A sandbox may hide the limit.
     return Infinity;
+  }
+}
+
+// Calls functions of the C library that Node lacks, and finds the spare memory. Linux, macOS and the BSDs have these functions, but Windows does not.
+
+/** A flag of dlopen(3). */
+const RTLD_LAZY = 1;
+
+/** Cache of the loaded C functions, by declaration. A process that waits for a folder calls one of them many times a second. */
+const functions = new Map<string, (...values: readonly unknown[]) => unknown>();
+
+/**
+ * Calls the function with this declaration. Returns 0 if it succeeds, otherwise the error number (errno). The module `koffi`
+ * is loaded at the first call, because clients do not need it. Throws `RAFT_UNSUPPORTED` if that fails.
+ */
+export function callLibc(declaration: string, ...values: readonly unknown[]): number {
+  const koffi = loadKoffi();
+  const call = functions.get(declaration) ?? koffi.load(null).func(declaration);
+  functions.set(declaration, call);
+  return call(...values) === 0 ? 0 : koffi.errno();
+}
+
+function loadKoffi(): typeof koffiModule {
+  try {
+    // In this form, tools that collect the files of a deployment find the package.
+    const require = createRequire(import.meta.url);
+    // This never runs. It names the binaries for @vercel/nft, which misses them in koffi's loader, and cannot evaluate `process.arch`.
+    // Next.js follows the first form. Nitro runs the tracer without `mixedModules`, and so follows only the second one.
+    void (() => [
+      require.resolve(`@koromix/koffi-${platform()}-${arch()}/${platform()}_${arch()}/koffi.node`),
+      require.resolve(`@koromix/koffi-${platform()}-${arch()}/musl_${arch()}/koffi.node`),
+      import.meta.resolve(
+        `@koromix/koffi-${platform()}-${arch()}/${platform()}_${arch()}/koffi.node`,
+      ),
+      import.meta.resolve(`@koromix/koffi-${platform()}-${arch()}/musl_${arch()}/koffi.node`),
+    ]);
+    return require("koffi") as typeof koffiModule;
+  } catch (cause) {
+    throw cannotLoad("koffi", cause);
+  }
+}
+
+/**
+ * Keeps the addons whose paths match in memory until the process ends. Node unloads an addon when the last worker thread that has loaded it
+ * ends (nodejs/node#25577). That crashes the process if a native thread of the addon is still running. Never throws.
+ */
+export function keepLoaded(addon: RegExp): void {
+  if (isMainThread) return;
+  try {
+    for (const path of Object.keys(createRequire(import.meta.url).cache)) {
+      if (!addon.test(path)) continue;
+      // The system counts the references to a library, and this one is never released.
+      if (HAS_LIBC) callLibc("void *dlopen(const char *, int)", path, RTLD_LAZY);
+      else loadKoffi().load("kernel32.dll").func("void *LoadLibraryW(str16)")(path);
+    }
+  } catch {
+    // Windows needs koffi only for this. A rare crash when a thread ends is less harmful than a member that cannot start.
+  }
+}
+
+/** Ends the process with the code 0. Except on Windows, it does not wait for a name lookup that hangs. */
+export function exitNow(): void {
+  if (!HAS_LIBC) process.exit(0);
+  callLibc("void _exit(int)", 0);
+}
+
+/** Returns the bytes of memory above the 256 MiB that a member with the smallest caches needs. */
+export function spareMemory(): number {
+  return Math.min(totalmem(), process.constrainedMemory() || Infinity) - 256 * 2 ** 20;
+}
+
+/** Returns the size for a cache: an eighth in a container of 256 MiB, and all of it from 384 MiB on. */
+export function fittedCache(bytes: number): number {
+  return Math.floor(bytes * Math.min(1, Math.max(1 / 8, spareMemory() / 2 ** 27)));
+}
+
+/** Makes glibc return all freed memory to the system now. */
+export function returnFreedMemory(): void {
+  callGlibc("int malloc_trim(size_t)", 0);
+}
+
+/** Like `callLibc`, for a function that only glibc has. */
+export function callGlibc(declaration: string, ...values: readonly number[]): void {
+  try {
+    if (process.platform === "linux") callLibc(declaration, ...values);
+  } catch {
+    // Other C libraries lack the function.
   }
 }

@@ -3,7 +3,7 @@
 import { subscribe } from "node:diagnostics_channel";
 import { getHeapStatistics, setFlagsFromString } from "node:v8";
 import type { MonitoringEvents } from "./diagnostics-channels.ts";
-import { callGlibc, returnFreedMemory, spareMemory } from "./libc.ts";
+import { callGlibc, returnFreedMemory, spareMemory } from "./platform.ts";
 
 const MIB = 2 ** 20;
 

@@ -2,7 +2,7 @@
 
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
-import { fittedCache } from "../../raft/util/libc.ts";
+import { fittedCache } from "../../raft/util/platform.ts";
 import { LevelHost } from "../../raft/tables/level-host.ts";
 import { survivable } from "../client/jobs/unhandled-rejections.ts";
 import { CallerQueries } from "../member/machines/caller-queries.ts";

@@ -3,7 +3,7 @@
 import { appendFileSync, cpSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { openScratchFile } from "../../../src/raft/storage/log/scratch-file.ts";
+import { openScratchFile } from "../../../src/raft/storage/log/file-folder.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 
 /** Returns a folder with two lines in a scratch file that is still open. */

@@ -6,7 +6,7 @@
 
 import type { Input } from "../../core/ready.ts";
 import type { Entry, LogIndex } from "../../core/types.ts";
-import { Unserializable } from "../../interfaces/extension.ts";
+import { Unserializable } from "../../errors.ts";
 import type { DurableState, StateMachine } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
 import { snapshotId } from "../../parts/first-snapshot.ts";

@@ -10,6 +10,7 @@ import { createToken } from "../../../raft/index.ts";
 import { TcpClientLink } from "../../../raft/client/index.ts";
 import { lineLogger } from "../../../raft/util/logging.ts";
 import { withEnvironment } from "../../../raft/util/environment.ts";
+import { onReload, RELOAD } from "../../../raft/util/platform.ts";
 import {
   clientSettings,
   connecting,
@@ -23,7 +24,6 @@ import {
 } from "../arguments.ts";
 import { UsageError } from "../failures.ts";
 import { abortOn, print, printLog } from "../terminal.ts";
-import { onReload, RELOAD } from "../../../raft/util/platform.ts";
 
 const TIMEOUT = "maximum time for the cluster to answer a call, in milliseconds (default: 5000)";
 
