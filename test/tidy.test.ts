@@ -262,7 +262,7 @@ test("only three source files ask whether they run on Windows", () => {
   expect(asking.map(({ path }) => path).toSorted()).toEqual([
     "src/raft/transport/host-names.ts",
     "src/raft/util/folders.ts",
-    "src/raft/util/environment.ts",
+    "src/raft/util/platform.ts",
   ]);
 });
 

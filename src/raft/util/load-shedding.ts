@@ -14,6 +14,8 @@
  */
 
 import { rejection, type RaftError } from "../errors.ts";
+import type { Clock } from "../interfaces/clock.ts";
+import { BOUNDS, atLimit } from "./bounds.ts";
 
 /** Says how long a call may wait for its turn. */
 export interface Patience {
@@ -189,5 +191,42 @@ export class Shares {
     if (this.total < limit) return false;
     const reserve = RESERVE * limit;
     return this.total >= limit + reserve || this.of(sender) * this.#used.size >= reserve;
+  }
+}
+
+// Spreads large pieces of work over several turns of the event loop. After a long turn, followers would take their leader for dead.
+
+/** A piece counts as large from this part of a turn on: 16 KiB by default. */
+const LARGE_PART = 1 / 256;
+
+export class Pace {
+  readonly #clock: Clock;
+  readonly #bytesPerTurn: number;
+  /** Total size of the large pieces of this turn. */
+  #bytes = 0;
+  /** Resolves in the next turn. Only defined if there was a large piece in this one. */
+  #next: Promise<void> | undefined;
+
+  constructor(clock: Clock, bytesPerTurn: number = BOUNDS.pacedBytes) {
+    this.#clock = clock;
+    this.#bytesPerTurn = bytesPerTurn;
+  }
+
+  /** Resolves when there may be room for another piece. `undefined` if there is room now. */
+  get pause(): Promise<void> | undefined {
+    return atLimit("pacedBytes", this.#bytes >= this.#bytesPerTurn) ? this.#next : undefined;
+  }
+
+  /** Counts a piece that is handled now. */
+  count(bytes: number): void {
+    if (bytes < LARGE_PART * this.#bytesPerTurn) return;
+    this.#bytes += bytes;
+    this.#next ??= new Promise((resolve) =>
+      this.#clock.defer(() => {
+        this.#bytes = 0;
+        this.#next = undefined;
+        resolve();
+      }),
+    );
   }
 }

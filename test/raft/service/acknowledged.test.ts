@@ -276,7 +276,7 @@ test("at the quota, an upgrade converts a class instance, also after one that ha
   await expect.poll(() => good.propose("charge", "x".repeat(50_000)), SOON).toBe(total + 31);
 });
 
-test("with discover, new instances with corrected code take over while no old one is ready", async () => {
+test("new instances with corrected code and discover take over while no old one is ready", async () => {
   const [folder, ports] = [await temporaryFolder(), [await freePorts(), await freePorts()]];
   const discover = ports.flatMap((port) => [0, 1, 2].map((n) => `127.0.0.1:${port + n}`));
   const start = (n: number, code: "right" | "late helper", known: string[]) =>

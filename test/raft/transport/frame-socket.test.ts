@@ -2,7 +2,7 @@ import { Socket } from "node:net";
 import { expect, test } from "vitest";
 import { CLIENT_LIMITS, FrameSocket } from "../../../src/raft/transport/frame-socket.ts";
 import { frameOf } from "../../../src/raft/transport/frame.ts";
-import { Pace } from "../../../src/raft/util/promises.ts";
+import { Pace } from "../../../src/raft/util/load-shedding.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 test("store rule 118: a socket stops reading a large frame for the rest of a busy turn", async () => {

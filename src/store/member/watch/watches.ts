@@ -8,7 +8,7 @@ import type { LogIndex } from "../../../raft/core/types.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { TableMemory } from "../../../raft/interfaces/tables.ts";
 import { repeated, type Wait } from "../../../raft/interfaces/waiting.ts";
-import { Pace } from "../../../raft/util/promises.ts";
+import { Pace } from "../../../raft/util/load-shedding.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../../protocol/bounds.ts";
 import { answerWith, LOST } from "../../protocol/changes.ts";
 import type { ChangesAnswer, ChangesQuery, KeyChange, Selection } from "../../protocol/changes.ts";
