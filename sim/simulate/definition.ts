@@ -7,19 +7,15 @@ import { definitionRules, REQUIRED, versionsOf } from "../../src/raft/json/defin
 import type {
   AllCommands,
   AnyDefinition,
-  CallArguments,
   CheckedDefinition,
   CommandInfo,
-  CommandResult,
   CommandsOf,
   StatesOf,
 } from "../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../src/raft/json/json-state.ts";
-import type { DeepReadonly } from "../../src/raft/json/values.ts";
-import type { NodeReadOptions } from "../../src/raft/node/call.ts";
 import { callRules, checkOptions, group } from "../../src/raft/util/check-options.ts";
 import { isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";
-import { NamedCall } from "./operation.ts";
+import { isKept, NamedCall, type DefinitionCalls } from "./operation.ts";
 import type { CustomOptions, SimulatedClient, SimulateOptions } from "./options.ts";
 import { raftErrorIn } from "./planned-calls.ts";
 import type { Calls } from "./state-machine/workload.ts";
@@ -65,19 +61,6 @@ export type DefinitionClient<Given extends { readonly commands: object }, Model 
 > &
   DefinitionCalls<StatesOf<Given>, CommandsOf<Given>>;
 
-/** These calls take and return the same values as those of `replicate`. The simulator chooses their time limits. */
-export interface DefinitionCalls<State, Commands> {
-  readonly propose: <Name extends keyof Commands & string>(
-    name: Name,
-    ...input: CallArguments<Commands[Name], never>
-  ) => Promise<CommandResult<Commands[Name]>>;
-  readonly read: <Answer = State>(
-    select?: (state: DeepReadonly<State>, info: Pick<CommandInfo, "version">) => Answer,
-    options?: Pick<NodeReadOptions, "consistency">,
-  ) => Promise<Answer>;
-  readonly version: () => Promise<number>;
-}
-
 /** Replaces a definition in the options by its state machine, and also returns the definition. Other options stay unchanged. @internal */
 export function withMachine(options: unknown): [CustomOptions, AnyDefinition?] {
   if (!isObject(options) || !isObject(options["machine"]) || !("initial" in options["machine"]))
@@ -97,11 +80,6 @@ export function withMachine(options: unknown): [CustomOptions, AnyDefinition?] {
     { ...(options as object as CustomOptions), machine: () => stateMachineOf(definition) },
     definition,
   ];
-}
-
-/** Returns whether a definition and its `previous` both have this command. @internal */
-export function isKept({ commands, previous }: AnyDefinition, name: string): boolean {
-  return Object.hasOwn(commands, name) && Object.hasOwn(previous?.commands ?? {}, name);
 }
 
 /** Returns the workload of a definition as one that gets the calls of any state machine. @internal */

@@ -2,8 +2,33 @@
 
 import { inspect } from "node:util";
 import { commandFrom, isCommandName, MARK } from "../../src/raft/json/commands.ts";
-import { copyOf, toText } from "../../src/raft/json/values.ts";
+import type {
+  AnyDefinition,
+  CallArguments,
+  CommandInfo,
+  CommandResult,
+} from "../../src/raft/json/definition.ts";
+import { copyOf, toText, type DeepReadonly } from "../../src/raft/json/values.ts";
+import type { NodeReadOptions } from "../../src/raft/node/call.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
+
+/** These calls take and return the same values as those of `replicate`. The simulator chooses their time limits. */
+export interface DefinitionCalls<State, Commands> {
+  readonly propose: <Name extends keyof Commands & string>(
+    name: Name,
+    ...input: CallArguments<Commands[Name], never>
+  ) => Promise<CommandResult<Commands[Name]>>;
+  readonly read: <Answer = State>(
+    select?: (state: DeepReadonly<State>, info: Pick<CommandInfo, "version">) => Answer,
+    options?: Pick<NodeReadOptions, "consistency">,
+  ) => Promise<Answer>;
+  readonly version: () => Promise<number>;
+}
+
+/** Returns whether a definition and its `previous` both have this command. @internal */
+export function isKept({ commands, previous }: AnyDefinition, name: string): boolean {
+  return Object.hasOwn(commands, name) && Object.hasOwn(previous?.commands ?? {}, name);
+}
 
 export type Request =
   | { readonly type: "propose"; readonly command: Uint8Array | NamedCall }

@@ -32,7 +32,7 @@ import type { AnyDefinition, CommandsOf, StatesOf } from "../../src/raft/json/de
 import { machineRule } from "../../src/store/protocol/define-machine.ts";
 import { PROFILES, type FaultProfile } from "../simulator/schedule/schedule.ts";
 import type { ActionType } from "../simulator/schedule/action.ts";
-import { isKept, type DefinitionCalls } from "./definition.ts";
+import { isKept, type DefinitionCalls } from "./operation.ts";
 import { innerOf } from "./state-machine/definition-checks.ts";
 import type { ExtendedMachine } from "../../src/raft/interfaces/extension.ts";
 

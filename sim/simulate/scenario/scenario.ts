@@ -23,7 +23,8 @@ import { connect } from "../../simulator/store/clients/client-process.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { writeOutput } from "../../simulator/util/writable.ts";
 import { definitionCalls, withMachine } from "../definition.ts";
-import type { DefinitionCalls, SimulateDefinitionOptions } from "../definition.ts";
+import type { SimulateDefinitionOptions } from "../definition.ts";
+import type { DefinitionCalls } from "../operation.ts";
 import { SimulationError } from "../failure.ts";
 import { assertNode, settingsOf, usesStore } from "../options.ts";
 import type {

@@ -3,16 +3,22 @@
 import { inspect } from "node:util";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 import { describeThrown } from "../../../src/raft/json/commands.ts";
-import type { AnyRun } from "../../../src/raft/json/definition.ts";
+import type { AnyDefinition, AnyRun } from "../../../src/raft/json/definition.ts";
 import { HeldState } from "../../../src/raft/json/held-state.ts";
 import type { Machine, Version } from "../../../src/raft/json/machine.ts";
 import { toText } from "../../../src/raft/json/values.ts";
 import { format } from "../../../src/raft/util/check-options.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { callText, IN_FULL, NamedCall, requestText } from "../operation.ts";
-import type { CustomOptions } from "../options.ts";
 import { bugText, ReleaseCheck, type Problem } from "./release-check.ts";
 import { recordState } from "./state-record.ts";
+
+/** The options of a run that concern its definition. */
+interface Release {
+  readonly definition?: AnyDefinition | undefined;
+  readonly changed?: readonly string[] | undefined;
+  readonly rollsOut?: boolean | undefined;
+}
 
 /** Returns the machine inside a `jsonState`, or `undefined` for another state machine. */
 export function innerOf(outer: ExtendedMachine): Machine | undefined {
@@ -34,10 +40,7 @@ export class DefinitionChecks {
   readonly #report: (problem: Problem) => void;
   #checkedIndex = 0;
 
-  constructor(
-    { definition, changed, rollsOut }: CustomOptions,
-    report: (problem: Problem) => void,
-  ) {
+  constructor({ definition, changed, rollsOut }: Release, report: (problem: Problem) => void) {
     this.#release =
       rollsOut === true && definition ? new ReleaseCheck(definition, changed) : undefined;
     this.#report = report;

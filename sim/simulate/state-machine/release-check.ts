@@ -13,9 +13,8 @@ import { copyOf, kindOf, stepOf } from "../../../src/raft/json/values.ts";
 import { fieldsOf, upgraded, versionOf, type Version } from "../../../src/raft/json/machine.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { Rng } from "../../simulator/util/random.ts";
-import { isKept } from "../definition.ts";
 import { differenceText } from "../difference.ts";
-import { callText, IN_FULL, NamedCall } from "../operation.ts";
+import { callText, IN_FULL, isKept, NamedCall } from "../operation.ts";
 import { seededMeanwhile } from "../service/seeded-globals.ts";
 
 /** A mistake in a definition. */
