@@ -177,7 +177,7 @@ export interface Supervised {
   readonly doubt: string | undefined;
   /** Says how an operator can end the doubt. */
   readonly wayOut: string;
-  /** Whether the node should replace the wrong state with that of another member. */
+  /** Whether the node should replace the wrong state with that of its leader. */
   readonly wantsRepair: boolean;
   /** Whether the machine waits for an operator. `Announcer.waitingFor` says why. */
   readonly needsOperator: boolean;

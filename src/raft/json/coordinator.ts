@@ -261,8 +261,9 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   /**
-   * Ends this leader's doubt. A voter without exceptions takes over, unless a majority has thrown like the witness. So one member with other
-   * code does not silence the rest. An operator's word counts only if neither such a voter nor a witness is there.
+   * Ends this leader's doubt. With a witness, the exceptions of a majority count. Otherwise a voter without exceptions takes over, or the
+   * fewest exceptions count. So one member with other code neither silences the rest nor imposes its state. An operator's word counts only if
+   * neither such a voter nor a witness is there.
    */
   #settle(
     all: Reporter[],
@@ -273,17 +274,27 @@ export class Coordinator implements Supervised, Announcer {
     if (this.#asked.term !== term || this.#asked.after !== after)
       this.#asked = { term, after, time };
     const answered = all.filter((each) => each.exceptions && each.notice?.asksAt === after);
-    const { exceptions } = answered.find(({ tookIn }) => tookIn === leader.term) ?? {};
-    const confirmation =
-      exceptions && encoded({ type: "exceptions", after, exceptions, isAccepted: false });
-    const alike = answered.filter((each) => each.exceptions?.join() === exceptions?.join());
-    if (members.isMajority(alike)) return confirmation;
+    const confirm = (exceptions: Exceptions) =>
+      encoded({ type: "exceptions", after, exceptions, isAccepted: false });
+    // The witness has answered no caller since its first exception, so all commands from there on may fail.
+    const [from = Infinity] =
+      answered.find(({ tookIn }) => tookIn === leader.term)?.exceptions ?? [];
+    const harmless = answered
+      .map((each) => each.exceptions as Exceptions)
+      .filter(([first]) => first >= from)
+      .toSorted(([, one], [, other]) => one - other);
+    const common = harmless.find((own) =>
+      members.isMajority(answered.filter((each) => each.exceptions?.join() === own.join())),
+    );
+    if (common !== undefined) return confirm(common);
     const isAwaited = (each: Reporter): boolean =>
       !answered.includes(each) && each.silentMs < SILENT_MS;
     if (time < this.#asked.time + ANSWER_MS && all.some(isAwaited)) return undefined;
     const intact = answered.filter((each) => each.exceptions?.[0] === 0 && each.canLead);
     if (intact.length > 0) return void members.handOver(intact);
-    return confirmation ?? this.#accept(all, answered, time);
+    const [fewest] = harmless;
+    if (fewest === undefined) return this.#accept(all, answered, time);
+    return members.isMajority(answered) ? confirm(fewest) : undefined;
   }
 
   /** Confirms the exceptions that an operator has accepted, once a copy of the log is saved. */

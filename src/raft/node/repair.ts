@@ -6,6 +6,7 @@
 import { nameOf } from "../core/founding.ts";
 import { membersOf } from "../core/membership.ts";
 import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
+import type { NodeId } from "../core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { format } from "../util/check-options.ts";
@@ -36,11 +37,15 @@ interface RepairHost extends Pick<Host, "state" | "report" | "wantTurn"> {
   onRestoring(): void;
 }
 
+/** Number of election timeouts between two requests of an overruled member for its leader's state. */
+const ASK_LEADER_EVERY = 6;
+
 /** Holds the repair of a member from its request to its end. There is at most one at a time. */
 export class Repairs {
   current: Repair | undefined;
   readonly #settings: Settings;
   readonly #node: RepairHost;
+  #askLeaderAt = 0;
 
   constructor(settings: Settings, node: RepairHost) {
     this.#settings = settings;
@@ -69,22 +74,30 @@ export class Repairs {
     return work;
   }
 
-  /** Takes the next step against damage, if one is due. */
+  /** Takes the next step against damage or against a state that the log has overruled, if one is due. */
   onTurn(): void {
-    const step = this.#node.damage.nextStep(this.current !== undefined);
-    if (step === "repair") this.#heal();
-    else if (step !== undefined) this.#node.report(step);
+    const { state, damage, parts } = this.#node;
+    const step = damage.nextStep(this.current !== undefined);
+    if (step === "repair") {
+      const ids = membersOf(configurationOf(state)).map(({ id }) => id);
+      this.#heal(ids.filter((id) => !verdictFor(id, parts.verifier.last)?.strikes));
+    } else if (step !== undefined) this.#node.report(step);
+    const { supervised } = this.#settings.extension;
+    if (this.current !== undefined || state.leader === undefined) return;
+    if (state.now < this.#askLeaderAt || supervised?.wantsRepair !== true) return;
+    this.#askLeaderAt = state.now + ASK_LEADER_EVERY * state.options.electionTimeoutMs;
+    this.#settings.logger.error(`its state is wrong, because ${supervised.doubt}`);
+    // The leader may get into doubt itself. This member must then apply the log again, to take part in the decision.
+    this.#heal([state.leader], 1);
   }
 
-  /** Like `request`, for a damaged state. It keeps no backup, because no operator would delete it. A failure is only logged. */
-  #heal(): void {
-    const { last } = this.#node.parts.verifier;
-    const from = membersOf(configurationOf(this.#node.state))
-      .flatMap(({ id }) => (verdictFor(id, last)?.strikes ? [] : nameOf(id)))
-      .filter((name) => name !== this.#settings.name);
+  /** Like `request`, without an operator. It keeps no backup, because no operator would delete it. A failure is only logged. */
+  #heal(ids: readonly NodeId[], requests?: number): void {
+    const from = ids.map(nameOf).filter((name) => name !== this.#settings.name);
     if (from.length === 0) return;
     this.current = new Repair(this.#settings, this.#node, from, undefined);
     this.current.keepsBackup = false;
+    this.current.requests = requests;
     this.current.result.catch(() => undefined);
   }
 }
@@ -94,6 +107,8 @@ class Repair {
   readonly result: Promise<Repaired>;
   hasBegun = false;
   keepsBackup = true;
+  /** Number of unanswered requests after which it gives up, if that is not the usual one. */
+  requests: number | undefined;
   #isStopped = false;
   readonly #settings: Settings;
   readonly #node: RepairHost;
@@ -170,7 +185,7 @@ class Repair {
     }
     const received = this.#isStopped
       ? undefined
-      : await snapshots.incoming.lostState.receive(applier.index, this.#sources);
+      : await snapshots.incoming.lostState.receive(applier.index, this.#sources, this.requests);
     try {
       if (received === undefined)
         return await this.#fail(
@@ -270,14 +285,10 @@ export class Damage {
   }
 
   onFound(where: string): void {
-    this.onWrong(`its state is damaged in ${where}, but not its log`);
-  }
-
-  onWrong(problem: string): void {
     if (!this.isFound && this.#since(this.#triedAt) >= MAX_PAUSE) this.#attempts = 0;
     this.isFound = true;
     this.#logger.error(
-      `${problem}. Keep the data folder: it replaces the state as soon as an intact member can send one`,
+      `its state is damaged in ${where}, but not its log. Keep the data folder: it replaces the state as soon as an intact member can send one`,
     );
   }
 

@@ -8,7 +8,6 @@ import type { Entry } from "../core/types.ts";
 import type { Supervised } from "../interfaces/extension.ts";
 import type { Members } from "../parts/peer-addresses.ts";
 import { keepLog } from "./backup-log.ts";
-import type { Damage } from "./repair.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Settings } from "./options.ts";
 import type { Proposals } from "./proposals.ts";
@@ -20,7 +19,6 @@ interface SupervisedNode<Result> {
   readonly parts: Parts;
   readonly proposals: Proposals<Result>;
   readonly snapshots: Snapshots;
-  readonly damage: Damage;
   track(task: Promise<unknown>): void;
 }
 
@@ -120,9 +118,6 @@ export class Supervisor<Result> {
     const machine = this.#machine;
     machine.onTurn(now);
     const { doubt } = machine;
-    const { damage } = this.#node;
-    if (machine.wantsRepair && !damage.isFound)
-      damage.onWrong(`its state is wrong, because ${doubt}`);
     if (doubt !== this.#doubt) [this.#doubt, this.#doubtSince] = [doubt, now];
     const hasLasted =
       this.suspension !== undefined || now > this.#doubtSince + options.electionTimeoutMs;

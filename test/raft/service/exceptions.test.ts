@@ -81,6 +81,36 @@ test("followers that throw answer nothing, and do not outvote their leader, unti
   for (const n of [1, 2, 3]) expect(await read(n)).toEqual({ done: ["freeze", "pay"] });
 });
 
+test.each([
+  ["both are up", () => undefined],
+  ["one is down", (cluster: Members) => cluster.at(3).kill()],
+])(
+  "a leader that throws at more commands than its followers does not impose its state if %s @slow",
+  async (_, prepare) => {
+    const cluster = await membersOf(old, next, next);
+    await prepare(cluster);
+
+    const calls = ["freeze", "odd"].map((name) => cluster.at(1).propose(name));
+    await cluster.settle(Promise.allSettled(calls));
+
+    await cluster.clock.advance(30_000);
+    for (const n of [1, 2]) expect(await cluster.read(n)).toEqual({ done: ["freeze"] });
+  },
+);
+
+test("an overruled member that gets no state soon names a way out, and asks again @slow", async () => {
+  const { clock, propose, read, lostTypes, waitingFor } = await membersOf(old, old, next);
+  lostTypes.add("SnapshotChunk");
+
+  await expect(propose(1, "freeze")).rejects.toMatchObject(FAILED);
+  await clock.advance(2000);
+  expect(waitingFor(3)).toContain("quorate repair n3 --from n1");
+
+  lostTypes.clear();
+  await clock.advance(10_000);
+  expect(await read(3)).toEqual({ done: [] });
+});
+
 test("a majority that has thrown never gives up a command whose leader is gone @slow", async () => {
   const { at, clock, read, propose, start, waitingFor, deploy } = await membersOf(next, old, old);
   await propose(1, "freeze");

@@ -15,8 +15,10 @@ type Member<State> = Replicated<State, Commands> & { logger: Lines; kill(): Prom
 /** Starts one member for each definition. They are numbered from 1, and the first one leads. */
 export async function membersOf<State = Record<string, unknown>>(...definitions: object[]) {
   const storages = new Map<string, Storage>();
+  const lostTypes = new Set<string>();
   const cluster = Cluster.prepare<unknown, unknown, unknown>({
     size: definitions.length,
+    policy: ({ type }) => (lostTypes.has(type) ? [] : [0]),
     storage: (storage, id) => (storages.set(id, storage), storage),
   });
   const { clock, network } = cluster;
@@ -70,6 +72,7 @@ export async function membersOf<State = Record<string, unknown>>(...definitions:
   return {
     clock,
     network,
+    lostTypes,
     at,
     settle,
     start,
