@@ -58,7 +58,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        profile: [default, members, raft, definitions]
+        profile: [default, members, raft, definitions, mistakes]
         shard: [1/4, 2/4, 3/4, 4/4]
         # These have cases that no other profile has.
         include:

@@ -1,4 +1,4 @@
-/** The profile `definitions`, and a bug that it has found. */
+/** The profiles `definitions` and `mistakes`, and a bug that the first has found. */
 
 import { expect, test } from "vitest";
 import { generate } from "../../sim/simulator/profiles/generate.ts";
@@ -18,14 +18,30 @@ test("seeds with exceptions and a switch violate no property @slow", async () =>
   expect(errors).toContain("RAFT_OTHER_RELEASE");
 });
 
+test("seeds with changed code keep what was acknowledged, and the operator follows advice @slow", async () => {
+  const steps: string[] = [];
+
+  for (let seed = 1; seed <= 8; seed += 1) {
+    const { violation } = await runProfile(generate(seed, { profile: "mistakes" }), {
+      onEvent: (event) => void (event.type === "operator" && steps.push(event.text)),
+    });
+    expect(violation).toBeUndefined();
+  }
+
+  expect(steps.join()).toMatch(/starts n\d with the code/);
+  expect(steps.join()).toMatch(/after its repair/);
+});
+
 test("a second confirmation of the same exceptions has no effect", async () => {
-  const machine = new Machine({ name: "test", initial: {}, apply: () => JSON.parse("{") });
-  const apply = (index: number, text: string) =>
-    machine.apply([{ index, term: 1, time: 0, payload: Buffer.from(text) }]);
-  await apply(1, "0");
+  const commands = { fail: () => JSON.parse("{") as unknown };
+  const machine = new Machine({ name: "test", initial: {}, commands });
+  const apply = (index: number, payload: Buffer) =>
+    machine.apply([{ index, term: 1, time: 0, payload }]);
+  await apply(1, machine.parse("fail", undefined));
+  expect(machine.cause).toBeDefined();
   const decision = { type: "exceptions", after: 1, exceptions: machine.header.exceptions };
 
-  for (const index of [2, 3]) await apply(index, `=${JSON.stringify(decision)}`);
+  for (const index of [2, 3]) await apply(index, Buffer.from(`=${JSON.stringify(decision)}`));
 
-  expect(machine.doubt).toBeUndefined();
+  expect(machine.cause).toBeUndefined();
 });

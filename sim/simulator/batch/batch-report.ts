@@ -29,6 +29,7 @@ const OPTIONAL_STATES: Readonly<Partial<Record<Profile, readonly State[]>>> = {
   platform: ["duplicatesSuppressed", "damagesNoticed"],
   releases: ["damagesNoticed"],
   definitions: ["duplicatesSuppressed", "damagesNoticed"],
+  mistakes: ["duplicatesSuppressed", "damagesNoticed"],
   raft: ["duplicatesSuppressed"],
   clock: ["restarts", "damagesNoticed", "unsyncedBatchesLost", "snapshotsInstalled", "truncations"],
 };

@@ -65,6 +65,7 @@ const MIX: readonly Profile[] = [
   "platform",
   "releases",
   "definitions",
+  "mistakes",
 ];
 
 /** Options that cannot be combined with `--schedule`, because the schedule defines them. */

@@ -59,6 +59,8 @@ export interface WorkloadWorld<Operation extends ClientOperation> {
   readonly network: ClientNetwork;
   /** Returns the member that runs on a node, for calls that need no connection. */
   readonly nodeAt: (slot: number) => RaftNode | undefined;
+  /** Kills a node that runs, and starts it again. `why` says what the operator does. */
+  readonly restart: (slot: number, why: string) => void;
   /** Returns what the checks know about the present cluster. */
   readonly ghost: () => Ghost;
   readonly checks: () => ApplicationChecks<ClientOperation>;

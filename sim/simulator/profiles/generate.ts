@@ -1,6 +1,7 @@
 /** Generates a schedule from a seed. The same seed and profile always give the same schedule, on every JavaScript engine. */
 
 import { generateForDefinitions } from "../raft/definitions.ts";
+import { generateForMistakes } from "../raft/mistakes.ts";
 import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
 import { withOtherOptions } from "../schedule/different-options.ts";
 import { generateForRaft, generateWith, type GenerateOptions } from "../schedule/generate.ts";
@@ -25,6 +26,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   const { profile = "default" } = options;
   if (profile === "raft") return withOtherOptions(withSmallLimits(generateForRaft(seed, options)));
   if (profile === "definitions") return generateForDefinitions(seed, options);
+  if (profile === "mistakes") return generateForMistakes(seed, options);
   if (profile === "platform") return generateForPlatform(seed, options);
   if (profile === "releases") return withServices(generateForReleases(seed, options));
   const isFree = (options.nodes ?? options.operationsPerSecond ?? options.mayDeploy) === undefined;

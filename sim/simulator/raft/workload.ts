@@ -139,6 +139,11 @@ export class DirectWorkload implements Workload<DirectCall> {
   }
 }
 
+/** Whether the schedule plans this call. Bursts and the calls of the liveness phase are not planned. */
+export function isPlanned(id: number): boolean {
+  return id < FIRST_UNPLANNED;
+}
+
 function kindOf({ type, lease }: PlannedOperation, hasLeases: boolean): Kind {
   if (type === "local-get") return "local";
   if (type !== "get") return "write";

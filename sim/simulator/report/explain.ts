@@ -92,7 +92,7 @@ export async function writeRun(
     if (problem !== undefined) return problem;
   }
   if (history === undefined) return undefined;
-  if (["raft", "platform", "definitions"].includes(schedule.profile))
+  if (["raft", "platform", "definitions", "mistakes"].includes(schedule.profile))
     return `--history needs clients of the key-value store, which the profile ${schedule.profile} does not have`;
   return writeOutput(history, toJsonLines(historyOf((await runSchedule(schedule)).history)));
 }

@@ -150,7 +150,8 @@ export class MessageChecks {
       intact.length < checked.length && new Set(intact.map(({ checksum }) => checksum)).size <= 1;
     if (isRot && verification.outcome !== "equal") return;
     if (verification.outcome === "equal") this.#ghost.onChecked("compared");
-    if (verification.outcome === "different" || verification.outcome === "no-majority")
+    const differ = verification.outcome === "different" || verification.outcome === "no-majority";
+    if (differ && !this.#ghost.excuses.allow("changedCode"))
       this.#ghost.report("no-false-divergence", describeVerification(verification), view.slot);
   }
 

@@ -155,18 +155,20 @@ export const PROFILES = [
   "indexes",
   "releases",
   "definitions",
+  "mistakes",
 ] as const;
 /**
  * The faults of a run: all kinds, none, or those of one kind. `tiny` has all kinds, with very small limits. `members` changes
  * the members during the run. `raft` has the faults of `default` and of `members`, with a trivial state machine instead of the
  * key-value store. `platform` has that state machine, too, on instances that find each other. `stopwatch` has only drills.
- * `indexes` is like `default`, but each seed uses indexes. `releases` has short runs with a deployment. `definitions` runs `replicate`.
+ * `indexes` is like `default`, but each seed uses indexes. `releases` has short runs with a deployment. `definitions` runs `replicate`, and
+ * `mistakes` changes its code without a version.
  */
 export type Profile = (typeof PROFILES)[number];
 /** The profiles that only choose faults, and so work with any state machine. */
 export type FaultProfile = Exclude<
   Profile,
-  "raft" | "platform" | "stopwatch" | "indexes" | "releases" | "definitions"
+  "raft" | "platform" | "stopwatch" | "indexes" | "releases" | "definitions" | "mistakes"
 >;
 
 /** See `cluster/accidents.ts`. */

@@ -53,7 +53,7 @@ const OTHERS = {
     responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES machine:VALUE_BYTES values:DEPTH,KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
     attempt:CAUSES authorization:DETAILS check:FINDINGS checksum:TABLES,LABEL_LENGTH,DIFFERENCES error-fields:ERROR_LENGTH events:PAST
-    jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT definition:QUOTED coordinator:REPORTED_FIELDS logging:REPETITIONS,LINES,SUBJECTS
+    jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT machine:LARGE_RESULT logging:REPETITIONS,LINES,SUBJECTS
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
     blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS command-queue:SMALL_PER_LARGE connection:PATIENCE repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
@@ -63,7 +63,7 @@ const OTHERS = {
     ticks:GROWTH outgoing:ATTEMPTS,PATIENCE,KEPT_SIZES views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
-    machine:BATCH_RESULTS values:SMALL_ROWS,SMALL_VALUES in-process-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH
+    machine:BATCH_RESULTS held-state:SMALL_VALUES in-process-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH
     write-and-sync:BUFFER_BYTES`,
   "is the default or the highest value of a bound or an option": `
     changes:TARGET_ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
