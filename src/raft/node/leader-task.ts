@@ -1,5 +1,6 @@
 /** Calls the option `whileLeading`, and proposes the commands that it returns. */
 
+import { messageOf } from "../errors.ts";
 import { format } from "../util/check-options.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { AnyDriver } from "./driver.ts";
@@ -58,9 +59,10 @@ export class LeaderTaskCaller {
       },
       read: (query) => this.#driver.read(query, "local"),
     });
-    if (command === undefined) return;
+    const payload = command && this.#prepared(command);
+    if (payload === undefined) return;
     this.#isWaiting = true;
-    this.#driver.submit(command, this.#handler, 0);
+    this.#driver.submit(payload, this.#handler, 0);
   }
 
   #call(cluster: ExtendedCluster): Uint8Array | undefined {
@@ -69,13 +71,22 @@ export class LeaderTaskCaller {
       if (command === undefined)
         command = this.#settings.extension.supervised?.whileLeading(cluster);
       if (command === undefined) return undefined;
-      if (!(command instanceof Uint8Array))
-        throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
-      const { extension } = this.#settings;
-      const payload = extension.encodeCommand?.(command, true) ?? command;
-      return extension.prepareCommand?.(payload) ?? payload;
+      if (command instanceof Uint8Array)
+        return this.#settings.extension.encodeCommand?.(command, true) ?? command;
+      throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
     } catch (cause) {
       throw applyError("the function whileLeading has failed", cause);
+    }
+  }
+
+  /** A rejected command must not stop the leader. After a switch that removes its name, it would stop one leader after the other. */
+  #prepared(command: Uint8Array): Uint8Array | undefined {
+    const { extension, logger } = this.#settings;
+    try {
+      return extension.prepareCommand?.(command) ?? command;
+    } catch (error) {
+      logger.error(`the command of whileLeading was rejected: ${messageOf(error)}`);
+      return undefined;
     }
   }
 }

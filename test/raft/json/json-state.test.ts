@@ -222,3 +222,14 @@ test("a machine in withClients gets the commands of whileLeading, and parses the
   expect((await clock.settle(node.read())).answer).toEqual({ total: 7 });
   await close();
 });
+
+test("a leader goes on if its machine rejects a command of whileLeading", async () => {
+  const due = [jsonCommand("add"), jsonCommand("add", "5"), jsonCommand("removed")];
+  const { clock, node, close } = await startCounter(() => due.pop());
+
+  await clock.advance(400);
+
+  expect(node.failure).toBeUndefined();
+  expect((await clock.settle(node.read())).answer).toEqual({ total: 7 });
+  await close();
+});
