@@ -502,7 +502,9 @@ export function versionOf(definition: AnyDefinition): Version {
     const isPlain = typeof given === "function";
     return [
       name,
-      isPlain ? { run: given } : { run: given.run, parse: parserFor(given.input) },
+      isPlain
+        ? { run: given.bind(definition.commands) }
+        : { run: given.run.bind(given), parse: parserFor(given.input) },
     ] as const;
   });
   const { version = 1 } = definition;

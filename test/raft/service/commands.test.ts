@@ -115,6 +115,25 @@ test("a schema can take a class as its input, and give a default for a missing o
   expect(await propose(1, "visit")).toBe("none");
 });
 
+test("a command that is written as a method gets its object as this", async () => {
+  const commands = {
+    keep,
+    twice(state: Log, input: unknown): unknown {
+      return [this.keep(state, input), this.keep(state, input)];
+    },
+    parsed: {
+      input: z.string(),
+      run(state: Log): unknown {
+        return keep(state, this.input.parse("own"));
+      },
+    },
+  };
+  const { propose } = await membersOf(keeper(commands));
+
+  expect(await propose(1, "twice", 5)).toEqual([5, 5]);
+  expect(await propose(1, "parsed", "")).toBe("own");
+});
+
 const INHERITED = ["constructor", "__proto__", "toString", "hasOwnProperty"];
 
 test("a name that every object inherits is no command", async () => {
