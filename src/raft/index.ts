@@ -76,7 +76,7 @@ export type { Diagnostics, NodeStatus } from "./node/status.ts";
 export { jsonCommand } from "./json/commands.ts";
 export type { JsonCommand } from "./json/commands.ts";
 export { defineState } from "./json/definition.ts";
-export type { CommandInfo, Definition } from "./json/definition.ts";
+export type { CallArguments, CommandInfo, CommandResult, Definition } from "./json/definition.ts";
 export { isRefusal, Refusal } from "./util/refusal.ts";
 export type { StandardSchema } from "./util/schemas.ts";
 export type { ReplicateOptions, ServiceOptions } from "./service/options.ts";

@@ -45,6 +45,7 @@ export const count = async (): Promise<number> =>
 export const till = defineState({ name: "till", initial: { n: 0 }, commands: { sell: (state, n: number) => (state.n += n) } });
 export const nextTill = defineState({ name: "till", version: 2, previous: till, initial: { n: 0 }, commands: { count: ({ n }) => n } });
 export const replica = replicate(nextTill);
+export const { propose, read, watch: watchTill } = await replica;
 export const tillMachine = jsonState(nextTill);
 export const tillClient = RaftClient.connect<typeof nextTill>("a:1");
 export const sold = tillClient.propose(jsonCommand("sell", 1));
