@@ -111,9 +111,9 @@ export type CheckedDefinition<State extends object, Commands, Previous, Schemas>
 type Run<State, Input> = (state: NoInfer<State>, input: Input, info: CommandInfo) => unknown;
 type Parsed<Schema> = Schema extends StandardSchema ? OutputOf<Schema> : never;
 
-/** The input that a caller passes to a command. */
-type CommandInput<Command> = Command extends { readonly input: StandardSchema }
-  ? InputOf<Command["input"]>
+/** The input that a caller passes to a command. With `Command["input"]` instead of `infer`, TypeScript 5 overflows on a schema of ArkType. */
+type CommandInput<Command> = Command extends { readonly input: infer Schema extends StandardSchema }
+  ? InputOf<Schema>
   : RunInput<Command>;
 
 /** The result of a command. */
@@ -167,10 +167,18 @@ export type AllCommands<Commands, Previous> = [Previous] extends [never]
 type Changed<Commands, Before> = {
   [Name in keyof Commands & keyof Before & string]:
     | Same<CommandInput<Commands[Name]>, CommandInput<Before[Name]>>
+    | Takes<RunInput<RunOf<Commands[Name]>>, RunInput<Before[Name]>>
     | Same<CommandResult<Commands[Name]>, CommandResult<Before[Name]>> extends true
     ? never
     : Name;
 }[keyof Commands & keyof Before & string];
+
+/** A call can be parsed before the switch and run after it. So the new function gets the output of the old schema, unless it takes no input. */
+type Takes<Input, Output> = [Input] extends [undefined]
+  ? true
+  : [Output] extends [Input]
+    ? true
+    : false;
 
 /** Compares by identity. Assignability would miss an optional field, and a mapped type overflows on a recursive schema. */
 type Same<A, B> =

@@ -1,6 +1,7 @@
 /** The types of named commands. The compiler checks this file; the functions with calls never run. */
 /* oxlint-disable unicorn/consistent-function-scoping, no-unused-vars */
 
+import { type } from "arktype";
 import { expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";
 import { RaftClient } from "../../../src/raft/client/index.ts";
@@ -78,6 +79,22 @@ test("each command of replicate has its own input and result", () => {
   expect(use).toBeDefined();
 });
 
+test("a schema of ArkType can stand next to other commands", () => {
+  async function use() {
+    const till = await replicate({
+      name: "till",
+      initial: {},
+      commands: {
+        sell: { input: type({ cents: "number = 5" }), run: (_, { cents }) => cents },
+        tag: (_, text: string) => text,
+      },
+    });
+    expectTypeOf(await till.propose("sell", {})).toEqualTypeOf<number>();
+    expectTypeOf(await till.propose("tag", "a")).toEqualTypeOf<string>();
+  }
+  expect(use).toBeDefined();
+});
+
 test("whileLeading needs no parameter", () => {
   const use = () =>
     replicate({
@@ -146,4 +163,36 @@ test("a name keeps the types of its input and its result", () => {
     }),
   ];
   expect(definitions).toHaveLength(4);
+});
+
+test("a new function must accept the output of the old schema", () => {
+  const previous = defineState({
+    name: "till",
+    initial: { cents: 0 },
+    commands: {
+      sell: { input: z.number().optional(), run: (state, n) => void (state.cents += n ?? 1) },
+      tag: (_, text: string) => text.length,
+    },
+  });
+  const next = { name: "till", version: 2, initial: { cents: 0 }, previous };
+  const [input, branded] = [z.number().default(1), z.string().brand("tag")];
+  const definitions = [
+    // @ts-expect-error A call that version 1 has parsed has no default, and would store NaN.
+    defineState({ ...next, commands: { sell: { input, run: (s, n) => void (s.cents += n) } } }),
+    // @ts-expect-error A call that version 1 has parsed is still a string.
+    defineState({
+      ...next,
+      commands: { tag: { input: z.string().transform(Number), run: (_, n) => n } },
+    }),
+    defineState({
+      ...next,
+      commands: { sell: { input, run: (s, n: number = 1) => void (s.cents += n) } },
+    }),
+    defineState({ ...next, commands: { sell: { input, run: (s) => void (s.cents += 1) } } }),
+    defineState({
+      ...next,
+      commands: { tag: { input: branded, run: (_, text: string) => text.length } },
+    }),
+  ];
+  expect(definitions).toHaveLength(5);
 });
