@@ -2,6 +2,8 @@
  * Runs the founding protocol (`core/founding.ts`) while this member has no cluster: exchanges states with the listed members,
  * writes the founding record, and passes the first configuration to the core. Once the member has a cluster, it only answers
  * members that have none.
+ *
+ * `Search` finds the members of an existing cluster, for a member that has no leader.
  */
 
 import { forget, hear, nameOf, nextStep, recorded, startFounding } from "../core/founding.ts";

@@ -36,7 +36,7 @@ export const VERSION = 4;
 /** Prefix of the paths of staged changes. It sorts after the names of all tables. */
 export const STAGED = "~";
 export const NOTES = "~~note";
-export const KEPT = "~~kept";
+const KEPT = "~~kept";
 const PREFIX_BYTES = dataPath(0).length;
 
 /** The content of the `meta` record. */
@@ -189,7 +189,7 @@ export function dataPath(generation: number): string {
   return `data/${sortable(generation)}/`;
 }
 
-export function sortable(number: number): string {
+function sortable(number: number): string {
   return number.toString(36).padStart(7, "0");
 }
 

@@ -11,6 +11,8 @@
  * its patience. But if the queue has been overloaded for longer than that, this is no burst, and the call only waits briefly.
  *
  * Senders take turns (`Line`), and the brief limit is only for those whose calls were refused lately. So an overload hits those who send most.
+ *
+ * `Pace` refuses nothing. It limits the large pieces of work in one turn of the event loop.
  */
 
 import { rejection, type RaftError } from "../errors.ts";

@@ -16,7 +16,7 @@ export const IS_WINDOWS: boolean = process.platform === "win32";
 export const CAN_PAUSE: boolean = !IS_WINDOWS;
 
 /** Whether `callLibc` works. */
-export const HAS_LIBC: boolean = !IS_WINDOWS;
+const HAS_LIBC: boolean = !IS_WINDOWS;
 
 /** Names what makes a command read its credentials again, at the start of a sentence of its help. */
 export const RELOAD: string = IS_WINDOWS ? "Only a restart" : "SIGHUP";
