@@ -3,9 +3,9 @@
 import { inspect } from "node:util";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 import { describeThrown } from "../../../src/raft/json/commands.ts";
-import type { AnyDefinition, AnyRun } from "../../../src/raft/json/definition.ts";
+import type { AnyDefinition, AnyRun, Version } from "../../../src/raft/json/definition.ts";
 import { HeldState } from "../../../src/raft/json/held-state.ts";
-import type { Machine, Version } from "../../../src/raft/json/machine.ts";
+import type { Machine } from "../../../src/raft/json/machine.ts";
 import { toText } from "../../../src/raft/json/values.ts";
 import { format } from "../../../src/raft/util/check-options.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";

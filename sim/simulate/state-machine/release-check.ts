@@ -8,9 +8,9 @@
 import { inspect } from "node:util";
 import { deserialize, serialize } from "node:v8";
 import { describeThrown, lineOf } from "../../../src/raft/json/commands.ts";
-import type { AnyDefinition, CommandInfo } from "../../../src/raft/json/definition.ts";
+import { fieldsOf, upgraded, versionOf } from "../../../src/raft/json/definition.ts";
+import type { AnyDefinition, CommandInfo, Version } from "../../../src/raft/json/definition.ts";
 import { copyOf, kindOf, stepOf } from "../../../src/raft/json/values.ts";
-import { fieldsOf, upgraded, versionOf, type Version } from "../../../src/raft/json/machine.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { differenceText } from "../difference.ts";

@@ -21,8 +21,8 @@ import type {
 } from "../interfaces/extension.ts";
 import { format, sizeOf } from "../util/check-options.ts";
 import { describeThrown, MARK } from "./commands.ts";
-import type { AnyDefinition } from "./definition.ts";
-import { type Decision, type Exceptions, type Machine, MAX_VALUE_BYTES } from "./machine.ts";
+import { MAX_VALUE_BYTES, type AnyDefinition } from "./definition.ts";
+import type { Decision, Exceptions, Machine } from "./machine.ts";
 import { toText } from "./values.ts";
 
 /** The leader's message to all members. */

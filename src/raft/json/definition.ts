@@ -1,7 +1,7 @@
-/** A definition: the state and the commands that a user writes, with their types and their checks. */
+/** A definition: the state and the commands that a user writes, with their types, their checks and their versions. */
 
 import { isAsyncFunction } from "node:util/types";
-import { rejection } from "../errors.ts";
+import { messageOf, RaftError, rejection } from "../errors.ts";
 import {
   format,
   group,
@@ -12,9 +12,10 @@ import {
   type Rule,
   type Rules,
 } from "../util/check-options.ts";
-import { schemaRule, type InputOf, type OutputOf, type StandardSchema } from "../util/schemas.ts";
+import { parserFor, schemaRule } from "../util/schemas.ts";
+import type { InputOf, OutputOf, Parse, StandardSchema } from "../util/schemas.ts";
 import { isCommandName, NAME_RULE } from "./commands.ts";
-import { kindOf, type DeepReadonly } from "./values.ts";
+import { fromText, kindOf, toText, type DeepReadonly } from "./values.ts";
 
 /** The third argument of a command. It is the same on every member. */
 export interface CommandInfo {
@@ -292,4 +293,77 @@ export function versionsOf(definition: AnyDefinition): Map<number, AnyDefinition
       "the upgrade of previous would run a second time: pass another one, or undefined",
     );
   return versionsOf(previous).set(version, definition);
+}
+
+/** Maximum size in bytes of the values in a decision. It must fit into one log entry. @internal */
+export const MAX_VALUE_BYTES = 8_000_000;
+
+/** One version of a definition, ready to run. @internal */
+export interface Version extends Omit<AnyDefinition, "commands"> {
+  readonly version: number;
+  readonly commands: ReadonlyMap<string, { readonly run: AnyRun; readonly parse?: Parse }>;
+}
+
+/** The part of a version that the log records. All members must agree on it. @internal */
+export interface Outline {
+  /** The version in force, or 0 before the first one. */
+  readonly version: number;
+  /** The top-level fields of `initial`, and the names of the commands. */
+  readonly fields: readonly string[];
+  readonly names: readonly string[];
+}
+
+/** Takes a definition that satisfies `definitionRules`. Throws `RAFT_INVALID_OPTION`. @internal */
+export function versionOf(definition: AnyDefinition): Version {
+  const commands = Object.entries(definition.commands).map(([name, given]) => {
+    const isPlain = typeof given === "function";
+    return [
+      name,
+      isPlain
+        ? { run: given.bind(definition.commands) }
+        : { run: given.run.bind(given), parse: parserFor(given.input) },
+    ] as const;
+  });
+  const { version = 1 } = definition;
+  return { ...definition, version, initial: initialOf(definition), commands: new Map(commands) };
+}
+
+/** Throws `RAFT_FORMAT_VERSION` if the code has a field or a command that the log lacks, or lacks one of its commands. @internal */
+export function assertFits(code: Version, { version, fields, names }: Outline): void {
+  const field = fieldsOf(code.initial).find((name) => !fields.includes(name));
+  const added = [...code.commands.keys()].find((name) => !names.includes(name));
+  const removed = names.find((name) => !code.commands.has(name));
+  if ((field ?? added ?? removed) === undefined) return;
+  const change =
+    field === undefined
+      ? `${added === undefined ? "removes" : "adds"} the command ${JSON.stringify(added ?? removed)}`
+      : `adds the field ${JSON.stringify(field)}`;
+  const text = `version ${version} of "${code.name}" is in force, and this code ${change} under the same number. Set version: ${version + 1}, and pass the old definition as previous. While you develop, you can start with another folder instead, through data or QUORATE_DATA`;
+  throw new RaftError("RAFT_FORMAT_VERSION", text);
+}
+
+/** Returns the state after `upgrade`. Throws for a value that was returned by mistake, as by `(state) => (state.tags = {})`. @internal */
+export function upgraded(old: object, returned: unknown, initial: object): object {
+  const state = returned === undefined ? old : returned;
+  const rule = "upgrade must return the whole new state";
+  if (!isObject(state) || kindOf(state) !== kindOf(initial))
+    throw new TypeError(`${rule}, of the same type as initial`);
+  const missing = fieldsOf(initial).find((name) => !Object.hasOwn(state, name));
+  if (state === old || missing === undefined) return state;
+  throw new TypeError(`${rule}, but the field ${missing} is missing`);
+}
+
+/** A state such as an array or a `Map` has no fields. @internal */
+export function fieldsOf(state: object): string[] {
+  return kindOf(state) === "Object" ? Object.keys(state) : [];
+}
+
+function initialOf({ initial }: AnyDefinition): object {
+  try {
+    const text = toText("initial", initial);
+    if (Buffer.byteLength(text) <= MAX_VALUE_BYTES) return fromText(text, true) as object;
+    throw new RangeError(`initial must have at most ${MAX_VALUE_BYTES} bytes as JSON`);
+  } catch (cause) {
+    throw rejection("RAFT_INVALID_OPTION", messageOf(cause), { cause });
+  }
 }
