@@ -5,7 +5,8 @@ import { createServer } from "node:http";
 import { createSecret, memoryStorage, replicate, streamTransport } from "quorate/raft";
 import { createWebSocketStream, WebSocket, WebSocketServer } from "ws";
 
-const limits = { maxPayload: 32 * 2 ** 20, perMessageDeflate: false };
+// Strangers can connect, too, and ws keeps each message in memory until it is complete. Quorate writes at most 64 KiB at once.
+const limits = { maxPayload: 64 * 1024, perMessageDeflate: false };
 
 export const dial = (address) => createWebSocketStream(new WebSocket(`ws://${address}/raft`, limits));
 

@@ -98,9 +98,10 @@ export class TcpServer {
   }
 
   /** Each stream gets a TLS server of its own, because a TLS socket does not say to which stream it belongs. */
-  #onStream(stream: Duplex, sender: string | undefined): void {
-    if (adopt(stream).destroyed) return;
-    const host = sender ?? (stream as Socket).remoteAddress ?? "unknown";
+  #onStream(given: Duplex, sender: string | undefined): void {
+    const stream = adopt(given);
+    if (stream.destroyed) return;
+    const host = sender ?? (given as Socket).remoteAddress ?? "unknown";
     const remote = { host, port: (this.#streams += 1) };
     this.#admit(withRemote(stream, remote));
     if (stream.destroyed) return;

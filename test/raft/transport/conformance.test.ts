@@ -3,7 +3,8 @@
 import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
-import { PassThrough } from "node:stream";
+import { Duplex, PassThrough } from "node:stream";
+import { createRequire } from "node:module";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { transportConformance } from "../../../src/raft/conformance/transport.ts";
@@ -14,7 +15,9 @@ import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { Node } from "../../../src/raft/conformance/transport-world.ts";
 import type { Dial, Listen } from "../../../src/raft/index.ts";
 import { streamTransport, TcpTransport } from "../../../src/raft/transport/tcp.ts";
-import { type Credentials } from "../../../src/raft/transport/authentication.ts";
+import { dial as dialOnce } from "../../../src/raft/transport/dial.ts";
+import { ManualClock } from "../../support/manual-clock.ts";
+import { Security, type Credentials } from "../../../src/raft/transport/authentication.ts";
 import type { Transport } from "../../../src/raft/interfaces/transport.ts";
 import { certificate } from "./fixtures.ts";
 
@@ -68,6 +71,51 @@ function webSockets(credentialsOf: (name: string) => Credentials): TransportFixt
   };
 }
 
+const streamx = createRequire(import.meta.url)("streamx") as {
+  Duplex: new (methods: object) => Duplex;
+};
+
+/** Connects the members through pairs of streams of streamx. */
+function streamxPairs(): TransportFixture {
+  const [addresses, listening] = [
+    new WeakMap<Transport, string>(),
+    new Map<string, Parameters<Listen>[0]>(),
+  ];
+  const endFor = (other: () => Duplex): Duplex =>
+    new streamx.Duplex({
+      write: (bytes: Buffer, done: () => void) => (
+        other().push(Buffer.from(bytes)),
+        setImmediate(done)
+      ),
+      final: (done: () => void) => (other().push(null), done()),
+      destroy: (done: () => void) => (other().destroy(), done()),
+    });
+  const open: Dial = (address) => {
+    const accept = listening.get(address);
+    if (accept === undefined) throw new Error("nobody listens");
+    const near: Duplex = endFor(() => far);
+    const far = endFor(() => near);
+    accept(far);
+    return near;
+  };
+  let port = 0;
+  return {
+    clock: systemClock,
+    transport(name, address = `${name}:${(port += 1)}`) {
+      const listen: Listen = (accept) => {
+        if (listening.has(address)) throw Object.assign(new Error("taken"), { code: "EADDRINUSE" });
+        listening.set(address, accept);
+        return () => listening.delete(address);
+      };
+      const transport = streamTransport({ secret, dial: open, listen });
+      addresses.set(transport, address);
+      return transport;
+    },
+    addressOf: (transport) => addresses.get(transport) ?? "not started",
+    clientLink: () => new TcpClientLink({ dial: open, secret }),
+  };
+}
+
 const IGNORE = { onFrame() {}, onClose() {} };
 
 test("streams need a secret, and refuse another one", async () => {
@@ -107,6 +155,80 @@ test.each([
   const link = new TcpClientLink({ secret, dial: open as Dial });
 
   await expect(link.connect("a:1", IGNORE)).rejects.toThrow(reason);
+});
+
+/** Returns a stream that is destroyed as soon as possible, as a socket without a route is. */
+function failingStream(error?: Error): Duplex {
+  const stream = new Duplex({ read() {}, write() {} });
+  process.nextTick(() => (error && stream.emit("error", error), stream.destroy()));
+  return stream;
+}
+
+test.each<[string, Dial, string]>([
+  ["fails at once", () => failingStream(new Error("no route")), "no route"],
+  [
+    "fails at once, from an async function",
+    async () => failingStream(new Error("no route")),
+    "no route",
+  ],
+  ["closes at once", () => failingStream(), "was closed"],
+  [
+    "closes in the handshake",
+    () =>
+      new Duplex({
+        read() {},
+        write() {
+          this.destroy();
+        },
+      }),
+    "was closed",
+  ],
+  [
+    "ends in the handshake",
+    () =>
+      new Duplex({
+        read() {},
+        write() {
+          this.push(null);
+        },
+      }),
+    "disconnected",
+  ],
+])("a stream that %s fails only its dial, without waiting", async (_, open, reason) => {
+  const options = {
+    dial: open,
+    security: new Security({ secret }, "client"),
+    clock: new ManualClock(),
+  };
+
+  // A member redials from a timer, where the next tick comes before any microtask.
+  const dialing = new Promise((resolve) =>
+    setImmediate(() =>
+      resolve(dialOnce("a:1", { ...options, controller: new AbortController() }, async () => 0)),
+    ),
+  );
+
+  await expect(dialing).rejects.toMatchObject({
+    code: "RAFT_CONNECTION_LOST",
+    message: expect.stringContaining(reason),
+  });
+});
+
+test("the WebSocket example disconnects a stranger whose message has more than 64 KiB", async () => {
+  const node = new Node(
+    webSockets(() => ({ secret })),
+    "n1/a",
+  );
+  await node.start();
+  onTestFinished(() => node.transport.close());
+  const stranger = new (createRequire(import.meta.url)("ws").WebSocket)(
+    `ws://${node.address}/raft`,
+  ) as Duplex & { send(bytes: Buffer): void };
+  await once(stranger, "open");
+
+  stranger.send(Buffer.alloc(64 * 1024 + 1));
+
+  expect((await once(stranger, "close"))[0]).toBe(1009);
 });
 
 test("accept refuses a MessagePort, forgets a closed stream, and keeps the host of a socket", async () => {
@@ -155,6 +277,7 @@ describe.each([
   ["tcp with certificates", () => tcp((name) => ({ tls: certificate(name) }))],
   ["tcp with a secret", () => tcp(() => ({ secret }))],
   ["the WebSocket example", () => webSockets(() => ({ secret }))],
+  ["streamx", streamxPairs],
   [
     "WebSocket with certificates @nightly",
     () => webSockets((name) => ({ tls: certificate(name) })),
