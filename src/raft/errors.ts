@@ -105,12 +105,32 @@ export class RaftError extends Error {
 
   /** Creates an error, for example in a storage or a transport of your own. */
   constructor(code: RaftErrorCode, message: string, options: RaftErrorOptions = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause });
+    const text = code === "RAFT_INVALID_OPTION" ? withoutCredentials(message) : message;
+    super(text, options.cause === undefined ? undefined : { cause: options.cause });
     this.name = code === "RAFT_ABORTED" ? "AbortError" : "RaftError";
     this.code = code;
     this.outcome = options.outcome;
     this.leader = options.leader;
   }
+}
+
+/** Finds the strings and the bytes in a message, as `JSON.stringify` and `inspect` print them. */
+const QUOTED = /(?<!\w)(["'`])(?:\\.|(?!\1).)*\1|<Buffer [^>]*>|(?<=Uint8Array\(\d+\) )\[[^\]]*\]/g;
+
+/**
+ * Hides all quoted text that could be a secret, a token or a private key, because a wrong call can put those into any option. Each has 32
+ * characters in a row without a space or a comma. Paths and addresses stay.
+ *
+ * @internal
+ */
+export function withoutCredentials(message: string): string {
+  const hide = (word: string): string =>
+    /^(\.{0,2}\/|\w:\\)[^+=]*$|^[^@]*:\d{1,6}$/.test(word) ? word : "<a long text>";
+  return message.replace(QUOTED, (found, quote?: string) =>
+    quote === undefined
+      ? "<bytes>"
+      : quote + found.slice(1, -1).replace(/[^\s,]{32,}/g, hide) + quote,
+  );
 }
 
 /** The error with which a snapshot ends if it would change a value. It does not stop the node. @internal */

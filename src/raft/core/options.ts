@@ -154,5 +154,7 @@ export function validateRaftOptions(options: RaftOptions): string[] {
 
 /** Formats a value for an error message. Strings get quotes, so that "500" and 500 look different. */
 function format(value: unknown): string {
+  // The text of a list or of bytes could be a secret, and would have no quotes.
+  if (typeof value === "object" && value !== null) return "an object";
   return typeof value === "string" ? JSON.stringify(value) : String(value);
 }

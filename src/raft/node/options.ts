@@ -288,7 +288,7 @@ export function settingsOf<Result, Query, Answer>(
   const raft: RaftOptions = {
     ...withDefaults({ ...tuning, ...timing }, defaultRaftOptions),
     // The store id follows when the storage is open.
-    id: `${id}/`,
+    id: `${typeof id === "string" ? id : ""}/`,
     seed: Math.floor(random() * 2 ** 32),
   };
   // Each of these problems starts with the name of an option of the core.

@@ -1,6 +1,6 @@
 /** Errors of commands, and how they are printed. */
 
-import { isRaftError, messageOf, type RaftError } from "../../raft/errors.ts";
+import { isRaftError, messageOf, withoutCredentials, type RaftError } from "../../raft/errors.ts";
 
 /** Invalid arguments. The message names the option and its value. */
 export class UsageError extends Error {
@@ -8,7 +8,7 @@ export class UsageError extends Error {
   readonly command: string | undefined;
 
   constructor(message: string, command?: string) {
-    super(message);
+    super(withoutCredentials(message));
     this.command = command;
   }
 }
