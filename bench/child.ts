@@ -44,6 +44,8 @@ function watched(child: ChildProcess): ChildProcess {
 }
 
 export class Child extends EventEmitter<ChildEvents> {
+  /** All children, also those that have ended. */
+  static readonly byPid = new Map<number, Child>();
   readonly #process: ChildProcess;
   readonly #name: string;
   /** Whether this member leads, according to its last message. */
@@ -54,6 +56,7 @@ export class Child extends EventEmitter<ChildEvents> {
   private constructor(child: ChildProcess) {
     super();
     this.#process = child;
+    Child.byPid.set(this.pid, this);
     this.#name = child.spawnargs.join(" ");
     if (child.stdout === null) throw new Error("it has no standard output");
     // A write to a process that has ended fails. `until` reports this.

@@ -1,6 +1,6 @@
 /** A tested system: its server processes, and the process that sends the load. */
 
-import { ownPids, type Child } from "./child.ts";
+import { Child, ownPids } from "./child.ts";
 import { diskBytesWritten } from "./disk-probe.ts";
 import type { Job } from "./load/job.ts";
 import { measuredOf, type Measured, type Sample } from "./measured.ts";
@@ -61,7 +61,7 @@ export function variantOf(system: System, name: SystemName, settings: Partial<Jo
   };
 }
 
-/** Runs a job on `load` and measures the resources that it takes. */
+/** Runs a job on `load` and measures the resources that it takes. Rejects if a member has ended. */
 export async function measureWith(
   load: Child,
   serverPids: readonly number[],
@@ -80,6 +80,8 @@ export async function measureWith(
     if (moment === "begin") begin = sample();
     else end = sample();
   });
+  // A cluster goes on without one member, and is then faster.
+  for (const pid of serverPids) Child.byPid.get(pid)?.throwIfEnded();
   return measuredOf(result, begin, end);
 }
 

@@ -197,3 +197,19 @@ test("--machine measures a user's definition with its storage, and names a missi
     stdout: expect.stringContaining("must export"),
   });
 });
+
+test("--machine fails if a follower dies", async () => {
+  const folder = await newFolder();
+  // Only the leader runs the workload. The first follower that applies a command ends.
+  const machine = `import { mkdirSync } from "node:fs";
+    let leads = false;
+    const isFirst = () => { try { return !mkdirSync(${JSON.stringify(join(folder, "died"))}); } catch { return false; } };
+    export const machine = { name: "dying", initial: {}, commands: { run: () => void (!leads && isFirst() && process.exit(1)) } };
+    export const workload = ({ propose }) => ((leads = true), propose("run"));`;
+  await writeFile(join(folder, "dying.mjs"), machine);
+
+  await expect(bench(folder, "--clients 2 --machine dying.mjs")).rejects.toMatchObject({
+    code: 1,
+    stdout: expect.stringContaining("has ended"),
+  });
+});
