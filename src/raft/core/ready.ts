@@ -180,8 +180,9 @@ export interface ReadEntries {
 }
 
 /**
- * A request to send a snapshot to `peer`, which needs entries that have been compacted. When the transfer has succeeded or failed, pass the
- * input `snapshotSent` to `step`.
+ * A request to send a snapshot to `peer`, which needs entries that have been compacted. Copy its bytes to the peer, and then give the peer's
+ * core a message `InstallSnapshot` with this `term` and `snapshot`: no core makes that message. When the transfer has succeeded or failed,
+ * pass the input `snapshotSent` to `step`.
  */
 export interface SendSnapshot {
   readonly peer: NodeId;
