@@ -13,7 +13,7 @@ const db = await embed({ listen: "0.0.0.0:7000", revoked: revoked() });
 process.on("SIGHUP", () => db.setCredentials({ revoked: revoked() }).catch(console.error));
 
 // The probes and the metrics have a port of their own, which your users cannot reach.
-const health = createServer(db.handler).listen(7001);
+const health = db.handler.listen(7001);
 
 // Replace this with your routes.
 const server = createServer((_, response) => {

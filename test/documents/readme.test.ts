@@ -186,6 +186,35 @@ test("the example of a waiting query receives its letter @slow", async () => {
   expect(await outputOfFile("examples/mailboxes.mjs")).toBe("ann has received: hello\n");
 });
 
+test("in the example of the core, a server that was cut off catches up from a snapshot @slow", async () => {
+  expect(await outputOfFile("examples/core-snapshots.mjs")).toMatch(
+    /^c restores a total of \d+\na has 25\nb has 25\nc has 25\nc restarts, and its first task is to restore\n$/,
+  );
+});
+
+test("the guide's Unix sockets work again after a kill @slow", async () => {
+  const [, code = ""] = /```ts\n([^]*?)```/.exec(textOf("docs/guides/own-transport.md")) ?? [];
+  const program = transformSync(code, { loader: "ts" }).code;
+  const [folder, script] = [workingFolder(), "dist/unix-sockets.mjs"];
+  onTestFinished(() => rmSync(join(root, script)));
+  writeFileSync(
+    join(root, script),
+    program.replace("console.log(", "process.kill(process.pid, 9), ("),
+  );
+  await expect(outputOfFile(script, folder)).rejects.toMatchObject({ signal: "SIGKILL" });
+  expect(readdirSync(folder)).toContain("n1:1.sock");
+
+  writeFileSync(join(root, script), program);
+
+  expect(await outputOfFile(script, folder)).toBe("5\n");
+});
+
+test("no guide and no file for deployments serves the health checks without limits", () => {
+  const served = paths.filter((path) => /^(docs|deploy|examples)\/.*\.(md|m?js|ts)$/.test(path));
+
+  expect(served.filter((path) => /createServer\(\w+\.handler\)/.test(textOf(path)))).toEqual([]);
+});
+
 test("the example runs a cluster through WebSockets @slow", async () => {
   expect(await outputOfFile("examples/websocket.mjs")).toBe("n3 reads 5\n");
 });

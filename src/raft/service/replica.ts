@@ -18,8 +18,7 @@ import { TcpTransport } from "../transport/tcp.ts";
 import { anything, throwIfInvalid } from "../util/check-options.ts";
 import { lineLogger } from "../util/logging.ts";
 import { DefinitionCalls, MemberCalls } from "./calls.ts";
-import { handlerOf } from "../util/exchange.ts";
-import { liveness, readiness, respond } from "../util/http-responses.ts";
+import { healthHandler, liveness, readiness } from "../util/http-responses.ts";
 import { withIdentity, withOwnAddress } from "./identity.ts";
 import { limitOfClose, serviceSettingsOf } from "./options.ts";
 import type { ReplicateOptions, ServiceSettings } from "./options.ts";
@@ -156,7 +155,7 @@ function replicaOf(node: RaftNode, client: Calls, stop: () => Promise<void>) {
   };
   return {
     node,
-    handler: handlerOf((exchange) => respond(systemClock, paths, exchange)),
+    handler: healthHandler(paths),
     close,
     [Symbol.asyncDispose]: close,
   };

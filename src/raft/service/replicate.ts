@@ -1,6 +1,5 @@
 /** `replicate`: a member for a state of your own, in one call. */
 
-import type { IncomingMessage, ServerResponse } from "node:http";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { ReadArguments } from "../interfaces/results.ts";
 import type {
@@ -13,17 +12,15 @@ import type {
 } from "../json/definition.ts";
 import type { DeepReadonly } from "../json/values.ts";
 import type { NodeOptions, RaftNode } from "../node/node.ts";
+import type { HealthHandler } from "../util/http-responses.ts";
 import type { ReplicateOptions } from "./options.ts";
 
 /** A running member. Its calls work whether it leads or not, and wait for a leader for up to `timeoutMs`. */
 export interface Replica<Command, Result> extends AsyncDisposable {
   /** The member itself, with its status and its events. */
   readonly node: Omit<RaftNode, "propose" | "read">;
-  /** A request handler for `node:http` that answers `GET /healthz` and `/readyz`. Its method `fetch` takes a `Request`. */
-  readonly handler: {
-    (request: IncomingMessage, response: ServerResponse): void;
-    readonly fetch: (request: Request) => Promise<Response>;
-  };
+  /** Answers `GET /healthz` and `/readyz`. */
+  readonly handler: HealthHandler;
   /**
    * Replicates a command, and resolves with a copy of its result. The command takes effect at most once, also if it has to be sent again.
    * Rejects like `RaftClient.propose`.

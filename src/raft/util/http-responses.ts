@@ -1,9 +1,12 @@
 /** Answers requests for health checks and metrics, in the server of a member or in that of the service. */
 
+import type { IncomingMessage, RequestListener, Server, ServerResponse } from "node:http";
+import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import type { Clock } from "../interfaces/clock.ts";
+import { systemClock, type Clock } from "../interfaces/clock.ts";
 import { Scope } from "./scope.ts";
-import type { Exchange } from "./exchange.ts";
+import { handlerOf, type Exchange } from "./exchange.ts";
+import { BACKLOG, connectionLimits, limitToOneRequest, WaitingRoom } from "./ports.ts";
 
 /** Maximum time for a client to read a large response. The user's server may have no limit, and each slow reader holds memory. */
 const READ_WITHIN_MS = 10_000;
@@ -11,6 +14,22 @@ const SMALL_BYTES = 16 * 1024;
 
 /** Maximum time to wait until the member is ready, before `/readyz` answers "not ready". */
 const READY_WITHIN_MS = 2000;
+
+/** Maximum time for a client of `limitedServer` to send its request and to read the answer. */
+const CONNECTION_TIMEOUT_MS = 5000;
+const MAX_HEADER_BYTES = 4096;
+
+/** Answers health checks. It is a request handler for `node:http`, whose server must then limit its connections and their requests. */
+export interface HealthHandler {
+  (request: IncomingMessage, response: ServerResponse): void;
+  /** The same handler for a `Request`. Only rejects, with `RAFT_INVALID_OPTION`, if it gets something else. */
+  readonly fetch: (request: Request) => Promise<Response>;
+  /**
+   * Starts and returns a server for this handler alone, by default on all interfaces. Strangers may reach it: it keeps at most 1024
+   * connections, each for one request and 5 seconds. Close it yourself. Like any server of Node, it emits `error` if it cannot listen.
+   */
+  readonly listen: (port: number | string, host?: string) => Server;
+}
 
 /** The methods of a member that `/readyz` needs. */
 interface Checked {
@@ -32,6 +51,38 @@ export type Paths = Readonly<Record<string, () => Answer | Promise<Answer>>>;
 export function liveness(stoppedWith?: string): Answer {
   if (stoppedWith === undefined) return { code: 200, text: "ok\n" };
   return { code: 503, text: `stopped: ${stoppedWith}\n` };
+}
+
+/** Returns the handler for these `paths`, whose functions must not reject. @internal */
+export function healthHandler(paths: Paths): HealthHandler {
+  const handler = handlerOf((exchange) => respond(systemClock, paths, exchange));
+  const listen: HealthHandler["listen"] = (port, host) =>
+    limitedServer(handler).listen({ port, host, backlog: BACKLOG });
+  return Object.assign(handler, { listen });
+}
+
+/** Returns a server that limits everything that a client can send. @internal */
+export function limitedServer(handler: RequestListener): Server {
+  const asking = new WeakSet<Socket>();
+  // Every client is a stranger here, so no connection is released.
+  const room = new WaitingRoom({
+    clock: systemClock,
+    size: connectionLimits().web,
+    timeoutMs: CONNECTION_TIMEOUT_MS,
+    hasProgressed: (socket) => asking.has(socket),
+  });
+  // On Node 24, an `import` of this module also loads `fetch` and HTTP/2, which take 13 MiB.
+  const { createServer } = process.getBuiltinModule("node:http");
+  const server = createServer({ maxHeaderSize: MAX_HEADER_BYTES }, (request, response) => {
+    asking.add(request.socket);
+    // An idle connection would take the place of another one.
+    response.setHeader("connection", "close");
+    handler(request, response);
+  });
+  return server.on("connection", (socket: Socket) => {
+    room.enter(socket);
+    limitToOneRequest(socket);
+  });
 }
 
 /** Answers a GET request for one of the `paths`, whose functions must not reject. */

@@ -10,9 +10,15 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Client } from "../client/client.ts";
 import { formatAddress, isLoopback, parseAddress } from "../../raft/util/address.ts";
 import { anything, checkOptions, hostAndPort, trueOrFalse } from "../../raft/util/check-options.ts";
-import { BACKLOG, cannotListen, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
+import {
+  BACKLOG,
+  cannotListen,
+  connectionLimits,
+  limitToOneRequest,
+  WaitingRoom,
+} from "../../raft/util/ports.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import { limitToOneRequest, REQUEST_WITHIN_MS } from "../util/web.ts";
+import { REQUEST_WITHIN_MS } from "../util/web.ts";
 import { Front, httpRules, type HttpOptions } from "./handler.ts";
 
 /** Options for `serveHttp`. */

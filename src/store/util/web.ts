@@ -1,7 +1,7 @@
 /** Helpers for HTTP servers: they read bodies within limits, and block requests from the pages of other web sites. */
 
 import { createHash, timingSafeEqual } from "node:crypto";
-import { isIP, type Socket } from "node:net";
+import { isIP } from "node:net";
 import { rejection, type RaftError } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import type { Exchange } from "../../raft/util/exchange.ts";
@@ -57,33 +57,6 @@ export function readBody(
       resolve(Buffer.concat(chunks.splice(0)));
     });
   });
-}
-
-/**
- * Lets the server see only the head of the first request on a new connection, and discards all further data. The handler of that request
- * can lift the limit by adding the socket to `admitted` synchronously. Otherwise, its response must close the connection.
- *
- * Node parses all requests that arrive together, and keeps kilobytes for each one, even if the handler destroys the socket. So a few
- * megabytes from a stranger would fill the heap.
- */
-export function limitToOneRequest(socket: Socket, admitted?: WeakSet<Socket>): void {
-  const [parse] = socket.listeners("data") as ((chunk: Buffer) => void)[];
-  // Other runtimes do not parse HTTP in a listener.
-  if (parse === undefined) return;
-  /** The last characters received, in which the empty line that ends the head can begin. `undefined` after the head. */
-  let before: string | undefined = "";
-  const pass = (chunk: Buffer): void => {
-    if (before === undefined) return;
-    const text = before + chunk.toString("latin1");
-    const end = /\n\r?\n/.exec(text);
-    const length = end === null ? chunk.length : end.index + end[0].length - before.length;
-    before = end === null ? text.slice(-2) : undefined;
-    parse(chunk.subarray(0, length));
-    if (admitted?.has(socket) !== true) return;
-    socket.off("data", pass).on("data", parse);
-    if (length < chunk.length) parse(chunk.subarray(length));
-  };
-  socket.off("data", parse).on("data", pass);
 }
 
 /**

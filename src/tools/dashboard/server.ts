@@ -10,9 +10,14 @@ import type { AddressInfo, Socket } from "node:net";
 import { messageOf, RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/index.ts";
 import { connect, type Credentials, type Client } from "../../index.ts";
-import { BACKLOG, connectionLimits, WaitingRoom } from "../../raft/util/ports.ts";
+import {
+  BACKLOG,
+  connectionLimits,
+  limitToOneRequest,
+  WaitingRoom,
+} from "../../raft/util/ports.ts";
 import { fromNode } from "../../raft/util/exchange.ts";
-import { hasOwnHost, limitToOneRequest, matcherOf } from "../../store/util/web.ts";
+import { hasOwnHost, matcherOf } from "../../store/util/web.ts";
 import { VIEWS } from "./api.ts";
 import { Collector } from "./collector.ts";
 import { pageHandler, send } from "./handler.ts";

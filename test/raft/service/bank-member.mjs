@@ -1,6 +1,5 @@
 // A process of `banks.ts`: `bank-member.mjs CODE OPTIONS`. CODE names the mistake that this process has.
 
-import { createServer } from "node:http";
 import { Metrics } from "quorate/integrations";
 import { Refusal, replicate } from "quorate/raft";
 
@@ -40,7 +39,7 @@ const definition = code.endsWith("upgrade") ? { ...v1, version: 2, previous: v1,
 
 const metrics = new Metrics();
 const bank = await replicate({ ...definition, ...options });
-const server = createServer(bank.handler).listen(0, "127.0.0.1");
+const server = bank.handler.listen(0, "127.0.0.1");
 const requests = {
   propose: bank.propose,
   ready: bank.ready,

@@ -10,6 +10,7 @@ import { HealthServer } from "../../../src/store/embed/health-server.ts";
 import { respond } from "../../../src/raft/util/http-responses.ts";
 import { fromNode } from "../../../src/raft/util/exchange.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
+import { replicate } from "../../../src/raft/index.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { connectionLimits } from "../../../src/raft/util/ports.ts";
@@ -137,6 +138,28 @@ test("many requests in one connection cause the work of only one", async () => {
 
 test("only the first of many requests in one connection is parsed", async () => {
   expect(await requestsParsedOf((await listen()).port, "/healthz")).toBe(1);
+});
+
+test("the server of a member's handler parses one request, and closes silent connections", async () => {
+  const transport = new MemoryNetwork().transport("n1:1");
+  const counter = { name: "counter", initial: {}, commands: {} };
+  await using member = await replicate({
+    ...counter,
+    peers: "n1=n1:1",
+    id: "n1",
+    storage: memoryStorage(),
+    transport,
+  });
+  const clock = manualSystemTimers();
+  const server = member.handler.listen(0, "127.0.0.1");
+  onTestFinished(() => void server.close());
+  await once(server, "listening");
+  const { port } = server.address() as AddressInfo;
+  const silent = await strangers(port, 1);
+
+  expect(await requestsParsedOf(port, "/healthz")).toBe(1);
+  clock.advanceSync(5000);
+  await silent.closed(1);
 });
 
 test("expensive metrics are computed once for many requests, and again after five seconds", async () => {
