@@ -59,17 +59,25 @@ export function kindOf(value: object): string {
   const prototype = Object.getPrototypeOf(value) as object | null;
   if (prototype === Object.prototype) return "Object";
   if (prototype === Array.prototype) return "Array";
-  // Fake timers replace the class.
-  if (isDate(value)) return "Date";
-  if (prototype === null) return "bare";
+  if (prototype === null) return isDate(value) ? "Date" : "bare";
+  if (isDate(value) && !addsMethods(prototype)) return "Date";
   // After `rows[key] = row` with the key `__proto__`, the prototype is data from a command.
   if (prototype.constructor?.prototype !== prototype)
     return typeof Reflect.get(prototype, "next") === "function"
       ? "Iterator"
       : "a value that was assigned to __proto__";
   const { name } = prototype.constructor;
-  const isImitation = isCollection(name) && Reflect.get(prototype, Symbol.toStringTag) !== name;
+  const isImitation = isCollection(name)
+    ? Reflect.get(prototype, Symbol.toStringTag) !== name
+    : name === "Date" || (isBytes(name) && !ArrayBuffer.isView(value));
   return isImitation ? `a library's own ${name}` : name;
+}
+
+/** Whether the class of a date has more methods than `Date`. Fake timers replace `Date` by a subclass without any. */
+function addsMethods(prototype: object): boolean {
+  const parent = Object.getPrototypeOf(prototype) as object | null;
+  if (parent === null || Object.getPrototypeOf(parent) === null) return false;
+  return Reflect.ownKeys(prototype).length > 1 || addsMethods(parent);
 }
 
 export const isCollection = (kind: string): boolean => kind === "Map" || kind === "Set";

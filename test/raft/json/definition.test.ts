@@ -200,6 +200,33 @@ test.each<unknown>([
   await expect(machine.restore(machine.snapshot())).rejects.toThrow(/state.users .*__proto__/);
 });
 
+class Day extends Date {
+  next(): Day {
+    return new Day(this.getTime() + 86_400_000);
+  }
+}
+
+test.each<object>([
+  new Day(5),
+  new (class extends Day {})(5),
+  new (class Date {
+    day = 5;
+  })(),
+  new (class Buffer {
+    size = 5;
+  })(),
+])("a class that only resembles a built-in one ends a snapshot, case %#", async (odd) => {
+  const machine = member({}, (state) => void Object.assign(state, { odd }));
+
+  machine.run();
+
+  await expect(machine.restore(machine.snapshot())).rejects.toThrow("state.odd is an instance of");
+});
+
+test("a subclass of Date without methods, as fake timers have it, is a Date", () => {
+  expect(member({ at: new (class extends Date {})(5) }).read()).toEqual({ at: new Date(5) });
+});
+
 test("a getter is refused in initial, and never runs in the state", async () => {
   const odd = {
     get mean(): number {
