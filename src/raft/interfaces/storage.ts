@@ -66,7 +66,7 @@ export interface ScratchFile {
   /** The whole lines that the file had when it was opened. */
   readonly found: string;
   append(text: string): void;
-  /** If the process is killed meanwhile, the file has a part of `text`. */
+  /** If the process is killed meanwhile, the file has the old lines or `text`. Above 3 kB, `text` may cover only their beginning. */
   replace(text: string): void;
 }
 

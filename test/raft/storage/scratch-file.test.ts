@@ -33,6 +33,15 @@ test("the whole lines survive a kill in a write (only Linux: it has a boot id)",
   expect(foundIn(folder)).toBe("2\n3\n6\n");
 });
 
+test("a kill before the old lines are cut off leaves the new ones (only Linux: it has a boot id)", async () => {
+  const { folder, path, close } = await written();
+  onTestFinished(close);
+  appendFileSync(path, "\0 7\n1\n");
+
+  expect(foundIn(folder, "6\n")).toBe("2\n3\n");
+  expect(foundIn(folder)).toBe("2\n3\n6\n");
+});
+
 test("an orderly close leaves nothing that depends on the boot", async () => {
   const { folder, path, close } = await written();
 
