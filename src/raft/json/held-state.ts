@@ -56,8 +56,11 @@ const HEAP_INTERVAL_MS = 100;
 /** Maximum number of values in a small state. A string counts once more for each 64 characters. */
 const SMALL_VALUES = 5000;
 
-/** A small or unfit state is checked again after commands. The pause is `rest` times as long as the last walk, and at least `pauseMs`. */
-const RECHECK = { rest: 10, pauseMs: 500 };
+/**
+ * The state is checked again after commands. The pause is at least `pauseMs`, and `rest` times as long as the last walk. A large state
+ * without an unfit value rests `largeRest` times as long.
+ */
+const RECHECK = { rest: 10, largeRest: 100, pauseMs: 500 };
 
 /** More records than this stay in the order of the state, because sorting them would block. */
 const MAX_SORTED = 30_000;
@@ -119,11 +122,10 @@ export class HeldState {
     this.#check();
   }
 
-  /** Notices soon if a command has added an unfit value to a small state, or has removed one. */
+  /** Notices soon if a command has added an unfit value, or has removed one. */
   onTurn(now: number): void {
-    const { values, applied, restsUntil } = this.#walked;
-    if (applied === this.#applied || now < restsUntil || this.#isChecking) return;
-    if (this.unfit !== undefined || values <= SMALL_VALUES) this.#check();
+    const { applied, restsUntil } = this.#walked;
+    if (applied !== this.#applied && now >= restsUntil && !this.#isChecking) this.#check();
   }
 
   #check(): void {
@@ -159,7 +161,8 @@ export class HeldState {
     const clock = this.host?.clock;
     const reader = new Reader();
     let first: unknown[] | undefined;
-    let since = clock?.now() ?? 0;
+    const startedAt = clock?.now() ?? 0;
+    let since = startedAt;
     for await (const line of linesOf(chunks)) {
       if (first !== undefined) reader.read(JSON.parse(line) as unknown[]);
       else if (!line.startsWith(`["${FORMAT}",`)) break;
@@ -178,7 +181,7 @@ export class HeldState {
       throw new RaftError("RAFT_CORRUPT", "the snapshot ends too early");
     this.value = reader.root;
     this.unfit = undefined;
-    this.#walked = { values: reader.values, applied: this.#applied, restsUntil: 0 };
+    this.#rest(reader.values, this.#applied, startedAt);
     this.#report(graceOf(reader));
     this.#checkAt.applied = this.#applied + reader.objects;
     this.#checkAt.heap = 1.5 * this.#watchHeap();
@@ -232,11 +235,16 @@ export class HeldState {
     this.#report(graceOf(walk));
     if (this.host?.load !== undefined) this.host.load.values = walk.values;
     this.#checkAt.applied = 2 * this.#applied + (walk.values >> 5);
-    const now = this.host?.clock.now() ?? 0;
-    const restsUntil = now + Math.max(RECHECK.pauseMs, RECHECK.rest * (now - startedAt));
-    this.#walked = { values: walk.values, applied, restsUntil };
     // A check can miss what commands do meanwhile, but a snapshot cannot.
     this.unfit = walk.unfit;
+    this.#rest(walk.values, applied, startedAt);
+  }
+
+  #rest(values: number, applied: number, startedAt: number): void {
+    const now = this.host?.clock.now() ?? 0;
+    const isUrgent = this.unfit !== undefined || values <= SMALL_VALUES;
+    const restMs = (isUrgent ? RECHECK.rest : RECHECK.largeRest) * (now - startedAt);
+    this.#walked = { values, applied, restsUntil: now + Math.max(RECHECK.pauseMs, restMs) };
   }
 
   #report(graceMs = this.#graceMs): void {
