@@ -30,6 +30,8 @@ interface Notice {
   readonly from?: NodeId;
   /** Set while the leader is in doubt. It asks for the exceptions up to this log index. */
   readonly asksAt?: LogIndex | undefined;
+  /** Set while the leader cannot save its state. It then cannot send it for a repair, either. */
+  readonly isUnfit?: true | undefined;
   /** The next version, the members that it waits for, and whether one of them needs an operator. */
   readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
 }
@@ -76,7 +78,7 @@ export class Coordinator implements Supervised, Announcer {
 
   constructor(machine: Machine, { maxVersion = Infinity, acceptFailure }: AnyDefinition) {
     this.#machine = machine;
-    this.#acceptFailure = acceptFailure;
+    this.#acceptFailure = acceptFailure ?? process.env["QUORATE_ACCEPT_FAILURE"];
     this.wanted = Math.min(machine.newest, maxVersion);
   }
 
@@ -124,16 +126,21 @@ export class Coordinator implements Supervised, Announcer {
     const { cause, header } = this.#machine;
     if (cause?.isLost === true) return "";
     const [own, last, serving] = [nameOf(this.#host.id), header.leader.id, this.#servingLeader];
-    const repair = `run "quorate repair ${own} --from ${serving}", and after that give ${own} the code of ${serving}`;
+    const before = this.#notice.isUnfit
+      ? `first remove the value that ${serving} cannot save, as its status says. Then `
+      : "";
+    const repair = `${before}run "quorate repair ${own} --from ${serving}", and after that give ${own} the code of ${serving}`;
     const isReplay = cause?.wasShown === true || cause?.isOverruled === true;
-    const back = `Start ${own} with the code that it ran before`;
+    // The same code can fail only in a replay, for example if it uses a constant that is defined after `ready`.
+    const orFixed = cause?.isOverruled === true ? "" : ", or with corrected code";
+    const back = `Start ${own} with the code that it ran before${orFixed}`;
     if (serving !== undefined)
       return cause?.wasShown
         ? `${back}. If only ${serving} is right, ${repair}`
         : `To go on, ${repair}`;
     const first = isReplay
       ? back
-      : `${nameOf(last)} was the leader, and may have acknowledged that command. Start ${nameOf(last)} with the code that it ran then`;
+      : `${nameOf(last)} was the leader, and may have acknowledged that command. Start ${nameOf(last)} with the code that it ran then${orFixed}`;
     if (this.#notice.asksAt !== header.changedAt) return first;
     const [, count] = header.exceptions;
     const loss =
@@ -202,6 +209,7 @@ export class Coordinator implements Supervised, Announcer {
     const notice: Notice = {
       from: this.#host.id,
       asksAt: cause && header.changedAt,
+      isUnfit: this.unfit === undefined ? undefined : true,
       next: nextVersionOf(all, header.version + 1),
     };
     this.#tell(all, notice, cluster.time);

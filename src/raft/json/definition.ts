@@ -92,7 +92,7 @@ export interface Definition<State extends object, Commands, Previous = never> {
   /**
    * Gives up commands that fail now, although they may have been acknowledged. The status of a member that answers no clients says how many
    * they are, and names this value. It stands for exactly these failures, so it has no effect on later ones. The leader first saves a
-   * copy of its log in its data folder. Default in `replicate`: `QUORATE_ACCEPT_FAILURE`.
+   * copy of its log in its data folder. Default: `QUORATE_ACCEPT_FAILURE`.
    */
   readonly acceptFailure?: string | undefined;
 }

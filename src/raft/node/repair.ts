@@ -186,10 +186,13 @@ class Repair {
     const received = this.#isStopped
       ? undefined
       : await snapshots.incoming.lostState.receive(applier.index, this.#sources, this.requests);
+    const hint = this.#settings.extension.supervised
+      ? '. A member sends none while it cannot save its state, which "quorate status" shows'
+      : "";
     try {
       if (received === undefined)
         return await this.#fail(
-          rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state`),
+          rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state${hint}`),
           kept,
         );
       if (!snapshots.incoming.hasRoomToRestore)

@@ -39,9 +39,7 @@ export async function startReplica(options: Options) {
     ),
   } = options;
   let node: RaftNode | undefined;
-  const { acceptFailure = process.env["QUORATE_ACCEPT_FAILURE"] } = options as AnyDefinition;
-  const definition = { ...(options as AnyDefinition), acceptFailure };
-  const defined = options.stateMachine ? undefined : stateMachineOf(definition);
+  const defined = options.stateMachine ? undefined : stateMachineOf(options as AnyDefinition);
   const { stateMachine, whileLeading } = (
     defined ? { stateMachine: defined } : options
   ) as NodeOptions;

@@ -24,7 +24,7 @@ test.each([1, 3])(
 
     for (const bank of await banks.startAll("late helper")) {
       expect((await bank.says(ACCEPT))[1]).toBe("100");
-      await bank.says(/before initialization.*Start n\d with the code that it ran before/);
+      await bank.says(/before initialization.*Start n\d with the code .*, or with corrected code/);
       await expect(bank.ask("total", { timeoutMs: 100 })).rejects.toThrow("answers no clients");
       expect(await bank.ask("probe", "/healthz")).toBe(200);
     }
@@ -185,6 +185,22 @@ test.each([1, 3])(
   },
 );
 
+test("a member that was down serves with refusing code, and a rollback brings all back", async () => {
+  const banks = await banksOf(THREE, NO_COMPARISONS);
+  await banks.at(3).kill();
+  await repeat(10, () => banks.at(1).propose("deposit", 100));
+  await banks.at(2).total();
+  await banks.killAll();
+
+  await banks.startAll("refusing");
+  expect(await banks.at(3).total()).toBe(0);
+  for (const n of [1, 2]) await banks.at(n).says(/which has succeeded/);
+  await banks.killAll();
+  await banks.startAll("right");
+
+  expect(await banks.totals()).toEqual([1000, 1000, 1000]);
+});
+
 /** Gives the watermark the first line that it would have after a reboot. */
 async function reboot(folder: string): Promise<void> {
   const path = join(folder, "log", "watermark");
@@ -252,6 +268,22 @@ test("a class instance reaches no snapshot and no backup, and all resumes when a
   await banks.at(1).propose("forget");
   await expect.poll(async () => (await banks.run("status")).code, SOON).toBe(0);
   expect((await banks.run("backup", backup)).code).toBe(0);
+});
+
+test("the folder of a survivor with a class instance gives a backup with all commands", async () => {
+  const banks = await banksOf(THREE);
+  await repeat(30, () => banks.at(1).propose("count"));
+  await banks.killAll();
+  const [backup, data] = [join(await temporaryFolder(), "backup"), await temporaryFolder()];
+
+  const saved = await quorate("backup", backup, "--data", banks.folderOf(1), "--lost", "n2,n3");
+  expect(saved).toMatchObject({ code: 0 });
+  expect(await quorate("found", "--data", data, "--backup", backup)).toMatchObject({ code: 0 });
+
+  const restored = await startBank("right", { data });
+  expect(await restored.propose("count")).toBe(31);
+  await restored.close();
+  expect(await (await startBank("right", { data })).propose("count")).toBe(32);
 });
 
 test("at the quota, an upgrade converts a class instance, also after one that has thrown", async () => {

@@ -1,7 +1,7 @@
 /** Refusals, and exceptions of commands on all members or on some. */
 
 import { EventEmitter, once } from "node:events";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test } from "vitest";
 import { isRaftError, isRefusal, Refusal } from "../../../src/raft/index.ts";
 import { membersOf } from "./members.ts";
 
@@ -211,6 +211,22 @@ test("an operator's word waits for the copy of the log @slow", async () => {
   expect(at(1).logger.text).toContain("A copy of the log is in here");
 });
 
+test("the machine of jsonState reads the variable that its advice names @slow", async () => {
+  const { at, clock, propose, start, waitingFor } = await membersOf(next);
+  await propose(1, "freeze");
+  await at(1).kill();
+  await start(1, old);
+  await clock.advance(2000);
+  const [, name = "", value] = /(QUORATE_\w+)=(\S+)/.exec(waitingFor(1) ?? "") ?? [];
+  await at(1).kill();
+
+  process.env[name] = value;
+  onTestFinished(() => void delete process.env[name]);
+  await start(1, old);
+
+  expect(await propose(1, "pay")).toBe(1);
+});
+
 test("a repair heals a member that has thrown @slow", async () => {
   const { at, settle, clock, read, propose } = await membersOf(next, next, old);
   await propose(1, "freeze");
@@ -404,4 +420,43 @@ test("a repair of a member with a class instance keeps its log instead of its st
 
   expect(kept).toMatch(/^[1-9]\d* bytes/);
   expect(await read(3)).toEqual({});
+});
+
+test("a large state is searched for a class instance without a comparison @slow", async () => {
+  const initial = { rows: Array.from({ length: 100_000 }, () => 0) };
+  const large = bankOf(
+    (state: { tally?: Tally }, name) => void (name === "odd" && (state.tally = new Tally())),
+  );
+  const { at, clock, propose, settle } = await membersOf({ ...large, initial });
+  await propose(1, "pay");
+  await settle(at(1).node.verify());
+
+  await propose(1, "odd");
+  await clock.advance(1000);
+
+  expect(at(1).node.status().needsOperator).toBe(true);
+});
+
+test("the advice to repair names its obstacle while the leader cannot save its state @slow", async () => {
+  const [canary, other] = [true, false].map((isCanary) =>
+    bankOf((state: Done & { tally?: Tally }, name) => {
+      if (name === "odd") return void (state.tally = new Tally());
+      if (name === "overdraw") return delete state.tally;
+      return isCanary ? state.done.push(name) : oldly(name, state);
+    }),
+  ) as [object, object];
+  const { at, clock, propose, read, settle, waitingFor } = await membersOf(canary, other, other);
+  const repair = () => settle(at(2).node.repair({ from: ["n1"] }));
+  await propose(1, "odd");
+  await propose(1, "freeze");
+  await clock.advance(3000);
+  expect(waitingFor(2)).toMatch(/remove the value that n1 cannot save.*repair n2 --from n1/);
+  await expect(repair()).rejects.toThrow("while it cannot save its state");
+
+  await propose(1, "overdraw");
+  await clock.advance(1000);
+  expect(waitingFor(2)).toContain("To go on, run");
+  await repair();
+
+  expect(await read(2)).toEqual({ done: ["freeze"] });
 });
