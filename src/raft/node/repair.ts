@@ -85,6 +85,8 @@ export class Repairs {
     const { supervised } = this.#settings.extension;
     if (this.current !== undefined || state.leader === undefined) return;
     if (state.now < this.#askLeaderAt || supervised?.wantsRepair !== true) return;
+    // A member that has differed before may be the only one with an acknowledged command.
+    if (parts.verifier.differs) return;
     this.#askLeaderAt = state.now + ASK_LEADER_EVERY * state.options.electionTimeoutMs;
     this.#settings.logger.error(`its state is wrong, because ${supervised.doubt}`);
     // The leader may get into doubt itself. This member must then apply the log again, to take part in the decision.

@@ -460,3 +460,23 @@ test("the advice to repair names its obstacle while the leader cannot save its s
 
   expect(await read(2)).toEqual({ done: ["freeze"] });
 });
+
+test("a member that differs from the majority keeps its state until an operator repairs it @slow", async () => {
+  const other = bankOf((state: Done, name) => name === "freeze" || oldly(name, state));
+  const canary = bankOf((state: Done, name) => state.done.push(name));
+  const { at, clock, lead, propose, read, settle, waitingFor } = await membersOf(
+    canary,
+    other,
+    other,
+  );
+  expect(await propose(1, "freeze")).toBe(1);
+  await lead(2);
+  await settle(at(2).node.verify());
+
+  await expect(propose(2, "odd")).rejects.toMatchObject(FAILED);
+  await clock.advance(20_000);
+
+  expect(waitingFor(1)).toContain("quorate repair n1 --from n2");
+  expect(await settle(at(1).node.repair({ from: ["n2"] }))).toHaveProperty("index");
+  expect(await read(1)).toEqual({ done: [] });
+});
