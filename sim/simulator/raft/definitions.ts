@@ -120,7 +120,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       checkEnd: (_, settled) => {
         const machines = settled.flatMap((slot) => this.#replicas.machines.get(slot) ?? []);
         const able = machines.filter(
-          (each) => each.newest === 2 && each.failedUpgrade !== BAD_UPGRADE,
+          (each) => each.newest === 2 && each.failedUpgrade?.includes(BAD_UPGRADE) !== true,
         );
         for (const { state, cause, version } of machines) {
           this.#check("a member at the end", (state.value as State).rows, this.#rows.length);

@@ -20,6 +20,7 @@ import type {
   Supervised,
 } from "../interfaces/extension.ts";
 import { format, sizeOf } from "../util/check-options.ts";
+import { privateText } from "../util/logging.ts";
 import { describeThrown, MARK } from "./commands.ts";
 import { MAX_VALUE_BYTES, type AnyDefinition } from "./definition.ts";
 import type { Decision, Exceptions, Machine } from "./machine.ts";
@@ -118,7 +119,8 @@ export class Coordinator implements Supervised, Announcer {
   /** A member that has shown another outcome may be the only one that knows, so it waits for an operator. */
   get wantsRepair(): boolean {
     const { isOverruled, wasShown } = this.#machine.cause ?? {};
-    return isOverruled === true && wasShown !== true && this.#servingLeader !== undefined;
+    const canBeSent = this.#servingLeader !== undefined && this.#notice.isUnfit !== true;
+    return isOverruled === true && wasShown !== true && canBeSent;
   }
 
   /** No advice restarts a member with another member's code first. That code would also run the commands from before the exception. */
@@ -258,7 +260,7 @@ export class Coordinator implements Supervised, Announcer {
     const roomBytes = this.#host.roomBytes();
     const room =
       roomBytes === undefined ? "" : `, and has room for ${sizeOf(Math.max(0, roomBytes))} more`;
-    return `it saves no snapshot and no backup, because ${this.unfit}. The log grows${room}. Remove the value with a command, or convert it in the upgrade of a new version`;
+    return `it saves no snapshot and no backup, because ${privateText("RAFT_UNSUPPORTED", `${this.unfit}`)}. The log grows${room}. Remove the value with a command, or convert it in the upgrade of a new version`;
   }
 
   #tell(all: readonly Reporter[], notice: Notice, time: number): void {
@@ -352,7 +354,7 @@ function nextVersionOf(all: readonly Reporter[], version: number): Notice["next"
     if (formatVersion === undefined || silentMs > SILENT_MS)
       return `${name} (no response: start or remove it)`;
     if (formatVersion < version) return `${name} (older code, or maxVersion)`;
-    return failedUpgrade === undefined ? [] : `${name} (upgrade has thrown: ${failedUpgrade})`;
+    return failedUpgrade === undefined ? [] : `${name} (upgrade has thrown ${failedUpgrade})`;
   });
   const isStuck = all.some((each) => each.silentMs > SILENT_MS || each.failedUpgrade !== undefined);
   return reasons.length === 0 ? undefined : [version, reasons.join(", "), isStuck];

@@ -17,6 +17,7 @@ import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Notifier, Wait } from "../interfaces/waiting.ts";
 import { isObject, sizeOf } from "../util/check-options.ts";
+import { privateText } from "../util/logging.ts";
 import { isRefusal } from "../util/refusal.ts";
 import { commandFrom, describeThrown, errorLine, lineOf, MARK, resultLine } from "./commands.ts";
 import { assertFits, fieldsOf, upgraded, versionOf, versionsOf } from "./definition.ts";
@@ -90,7 +91,7 @@ export class Machine {
   revision = 0;
   /** See `Supervised.snapshotThrough`. */
   snapshotThrough: LogIndex = 0;
-  /** The message of the exception of `upgrade`, if it has thrown in this process. */
+  /** The exception of `upgrade` as a `privateText`, if it has thrown in this process. */
   failedUpgrade: string | undefined;
   /** Gets the results for which their batch has no room. */
   keep: ((sender: string, index: number, result: string) => void) | undefined;
@@ -300,7 +301,7 @@ export class Machine {
   #onException(name: string | undefined, error: unknown, entry: AppliedCommand): string {
     const message = describeThrown(error);
     const isFirst = this.#cause === undefined;
-    const place = `command ${this.#infoOf(entry).index} (${name ?? "upgrade"}: ${message})`;
+    const place = `command ${this.#infoOf(entry).index} (${name ?? "upgrade"}) ${privateText("RAFT_APPLY_FAILED", message)}`;
     this.#countFailure(`its code throws at ${place}`, entry);
     if (!isFirst) return message;
     const remedy = Object.isExtensible(this.state.value)
@@ -383,9 +384,10 @@ export class Machine {
       const returned = upgrade?.(state.value as never, { ...this.#infoOf(entry), version });
       next = upgraded(state.value, observed(returned), initial);
     } catch (error) {
-      const message = (this.failedUpgrade = this.#onException(undefined, readable(error), entry));
+      const message = this.#onException(undefined, readable(error), entry);
+      this.failedUpgrade = privateText("RAFT_APPLY_FAILED", message);
       if (before === undefined) {
-        const problem = `upgrade has thrown (${message}), and its changes cannot be undone, because ${state.unfit}. Correct upgrade, change nothing else, and restart this member`;
+        const problem = `upgrade has thrown ${this.failedUpgrade}, and its changes cannot be undone, because ${privateText("RAFT_UNSUPPORTED", `${state.unfit}`)}. Correct upgrade, change nothing else, and restart this member`;
         this.#cause = { problem, isLost: true };
       } else if (upgrade !== undefined) await state.restore(streamOf(before), () => undefined);
     }

@@ -6,6 +6,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { systemClock, type Clock } from "../interfaces/clock.ts";
 import { Scope } from "./scope.ts";
 import { handlerOf, type Exchange } from "./exchange.ts";
+import { publicText } from "./logging.ts";
 import { BACKLOG, connectionLimits, limitToOneRequest, WaitingRoom } from "./ports.ts";
 
 /** Maximum time for a client to read a large response. The user's server may have no limit, and each slow reader holds memory. */
@@ -127,6 +128,6 @@ export function readiness(
     );
     if (await readyInTime) return { code: 200, text: "ready\n" };
     const reason = started?.status().waitingFor ?? "it has not caught up with a leader";
-    return { code: 503, text: `not ready: ${reason}\n` };
+    return { code: 503, text: `not ready: ${publicText(reason)}\n` };
   };
 }

@@ -1,5 +1,6 @@
 /** Loggers. They escape control characters, and limit how often the same line is logged: a problem that lasts would otherwise flood the log. */
 
+import type { RaftErrorCode } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { Logger } from "../interfaces/logger.ts";
 
@@ -53,6 +54,19 @@ export function visible(text: string, kept: string = ""): string {
     if (kept.includes(found)) return found;
     return SHORT[found] ?? `\\u${found.charCodeAt(0).toString(16).padStart(4, "0")}`;
   });
+}
+
+/**
+ * Marks text for a status that comes from user code, or has keys of the state. Only callers with credentials may see it, and it cannot
+ * forge a line.
+ */
+export function privateText(code: RaftErrorCode, text: string): string {
+  return `«${code}: ${visible(text).replaceAll("»", String.raw`\u00bb`)}»`;
+}
+
+/** Replaces each result of `privateText` by its code. The member that has made the text has also logged it. */
+export function publicText(text: string): string {
+  return text.replaceAll(/«(RAFT_\w+): [^»]*»?/g, "«$1: see its log»");
 }
 
 /** Returns a logger that drops frequent repetitions of a line. When the line recurs in a later period, it says how many were dropped. */

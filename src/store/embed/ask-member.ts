@@ -49,7 +49,12 @@ async function askMember(supervisor: Supervised, path: string): Promise<Answer> 
   // Counts attempts and not time, so that a blocked event loop does not count against the member.
   for (let waitedMs = 0; waitedMs < ANSWER_WITHIN_MS; waitedMs += RETRY_MS) {
     const { note, failure } = supervisor;
-    if (failure !== undefined) return { code: 503, text: `not ready: ${failure.message}\n` };
+    // Strangers may ask, and the message can come from the module of the machines.
+    if (failure !== undefined)
+      return {
+        code: 503,
+        text: `not ready: the member has stopped with ${failure.code}: see its log\n`,
+      };
     const attempt = new Scope(systemClock).endAfter(ANSWER_WITHIN_MS);
     const { signal } = attempt;
     const answer = note && (await answerAt(note.health + path, signal).catch(() => undefined));

@@ -24,6 +24,10 @@ const v1 = {
     pay: (state, cents) => (state.total += code === "canary" ? cents : cents.value.amount),
     charge: (state) => (state.total += code === "higher fee" ? 2 : 1),
     fail: (state) => state.nothing.here,
+    mail(state, address) {
+      if (code !== "canary") throw new Error(`no mail for ${address}`);
+    },
+    keep: (state, key) => void (state.kept = { [key]: new Tally() }),
     book: ({ ids }, id) => void ids.add(id),
     count: (state) => (state.tally ??= new Tally()).add(),
     forget: (state) => delete state.tally,
@@ -48,6 +52,7 @@ const requests = {
   status: () => bank.node.status(),
   metrics: () => metrics.text(),
   probe: async (path) => (await fetch(`http://127.0.0.1:${server.address().port}${path}`)).status,
+  page: async (path) => (await fetch(`http://127.0.0.1:${server.address().port}${path}`)).text(),
   handOver: (to) => bank.node.transferLeadership(to),
   close: () => bank.close(),
 };

@@ -42,6 +42,7 @@ test("store rules 380, 381: a duplicate next to the canary holds the next instan
   const held = await launch(2, guarded);
 
   await logger.shows(/is held: .*same email/);
+  const readiness = held.handler.fetch(new Request("http://held/readyz"));
   const leaders: string[] = [];
   const running = held.election("task").run(() => leaders.push("held"));
   const lease = await held.grantLease();
@@ -77,6 +78,9 @@ test("store rules 380, 381: a duplicate next to the canary holds the next instan
   await expect(held.table(guarded, "users").put("twin", { email: "a" })).rejects.toMatchObject({
     statusCode: 409,
   });
+  expect(await (await readiness).text()).toBe(
+    "not ready: its release is held: «RAFT_OTHER_RELEASE: see its log»\n",
+  );
 });
 
 test("store rule 379: each job sends one mail, before and after the migration of a canary begins", async () => {

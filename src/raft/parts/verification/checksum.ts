@@ -5,6 +5,7 @@
  * record that is missing or additional changes only its own part, and the parts that differ show where the states do.
  */
 
+import { privateText } from "../../util/logging.ts";
 import { crc32 } from "node:zlib";
 import { continueCrc } from "../../codec/bytes.ts";
 import { compareText, sortedByKey } from "../../codec/text.ts";
@@ -210,7 +211,9 @@ export class Reading {
     try {
       await applier.capture(() => this.#compute(stateMachine.records?.()));
     } catch (error) {
-      this.giveUp(`it cannot read its state: ${messageOf(error).slice(0, 300)}`);
+      this.giveUp(
+        `it cannot read its state: ${privateText("RAFT_APPLY_FAILED", messageOf(error).slice(0, 150))}`,
+      );
     }
     if (extension.supervised === undefined) return;
     const now = this.#clock.now();

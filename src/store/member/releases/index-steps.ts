@@ -5,6 +5,7 @@
  * rollout, and that of a canary ends with the canary.
  */
 
+import { privateText } from "../../../raft/util/logging.ts";
 import { encodeSessionCommand } from "../../../raft/codec/sessions.ts";
 import type { ClientHost, Rewriter } from "../../../raft/server/server.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
@@ -153,7 +154,11 @@ export class IndexSteps {
 
   /** Describes the indexes that are incomplete or have conflicts, for the status of the leader. */
   describe(): string {
-    const remarks = this.#state.indexes.all.flatMap((index) => describeIndex(index) ?? []);
+    const remarks = this.#state.indexes.all.flatMap((index) => {
+      const text = describeIndex(index);
+      // It then names the keys of rows.
+      return text && index.obstacles.length > 0 ? privateText("RAFT_CONFLICT", text) : (text ?? []);
+    });
     return remarks.length === 0 ? "" : `reports that ${remarks.join("; ")}`;
   }
 

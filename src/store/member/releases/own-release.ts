@@ -1,5 +1,6 @@
 /** The release of this member. The member checks it against its data, announces the result to each leader, and says ready only after a leader has let it pass. */
 
+import { privateText } from "../../../raft/util/logging.ts";
 import { anyText, arrayOf, fields, natural, type Accepted } from "../../../raft/codec/rules.ts";
 import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
@@ -93,7 +94,7 @@ export class OwnRelease implements Announcer {
   get waitingFor(): string | undefined {
     return this.findings.length === 0
       ? undefined
-      : `its release is held: ${this.findings.join("; ")}`;
+      : `its release is held: ${privateText("RAFT_OTHER_RELEASE", this.findings.join("; "))}`;
   }
 
   get progress(): string | undefined {

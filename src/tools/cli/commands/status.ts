@@ -15,7 +15,7 @@ import { PRIVATE_FILE } from "../../../raft/util/folders.ts";
 import { formatAddress, parseAddress } from "../../../raft/util/address.ts";
 import { sizeOf } from "../../../raft/util/check-options.ts";
 import { version } from "../../../raft/util/environment.ts";
-import { visible } from "../../../raft/util/logging.ts";
+import { publicText, visible } from "../../../raft/util/logging.ts";
 import {
   asClient,
   assertAbsent,
@@ -381,7 +381,7 @@ function decorate(line: string, reply: Report | undefined): string {
   const { id, members, role, space = "ok", disk, progress } = reply.status;
   const waitingFor = progress === undefined ? reply.status.waitingFor : `it ${progress}`;
   // A leader can wait for a new instance for days, which must not hide its other problems.
-  const text = waitingFor === undefined ? line : `${line} (waits: ${waitingFor})`;
+  const text = waitingFor === undefined ? line : `${line} (waits: ${visible(waitingFor)})`;
   const errorMs = members.find((member) => member.id === id)?.clockErrorMs;
   if (errorMs !== undefined && space === "ok")
     return styled("yellow", `${text} (its clock is ${clockErrorOf(errorMs)})`);
@@ -427,7 +427,8 @@ async function write(path: string, flags: ClientFlags & { readonly force?: true 
   const twoPhase = late[0] && { waiting: late.length, oldestAgeMs: late[0].ageMs };
   const createdAt = new Date().toISOString();
   const content = { createdAt, version: version(), runtime: process.version, members, twoPhase };
-  const text = `${JSON.stringify(content, undefined, 2)}\n`;
+  const hide = (_: string, part: unknown) => (typeof part === "string" ? publicText(part) : part);
+  const text = `${JSON.stringify(content, hide, 2)}\n`;
   await writeFile(path, text, { mode: PRIVATE_FILE }).catch((error: unknown) => {
     throw storageFailure(error, "cannot write the report");
   });

@@ -317,7 +317,7 @@ describe("a member counts as unchecked", () => {
   test.each<[string, Ledger["records"]]>([
     ["its state machine has no method records", undefined],
     [
-      "it cannot read its state: no",
+      "it cannot read its state: «RAFT_APPLY_FAILED: no»",
       () => {
         throw new Error("no");
       },
