@@ -124,13 +124,15 @@ const QUOTED = /(?<!\w)(["'`])(?:\\.|(?!\1).)*\1|<Buffer [^>]*>|(?<=Uint8Array\(
  * @internal
  */
 export function withoutCredentials(message: string): string {
-  const hide = (word: string): string =>
-    /^(\.{0,2}\/|\w:\\)[^+=]*$|^[^@]*:\d{1,6}$/.test(word) ? word : "<a long text>";
   return message.replace(QUOTED, (found, quote?: string) =>
     quote === undefined
       ? "<bytes>"
-      : quote + found.slice(1, -1).replace(/[^\s,]{32,}/g, hide) + quote,
+      : quote + found.slice(1, -1).replace(/[^\s,]{32,}/g, hidden) + quote,
   );
+}
+
+function hidden(word: string): string {
+  return /^(\.{0,2}\/|\w:\\)[^+=]*$|^[^@]*:\d{1,6}$/.test(word) ? word : "<a long text>";
 }
 
 /** The error with which a snapshot ends if it would change a value. It does not stop the node. @internal */

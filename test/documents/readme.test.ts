@@ -186,7 +186,7 @@ test("the example of a waiting query receives its letter @slow", async () => {
   expect(await outputOfFile("examples/mailboxes.mjs")).toBe("ann has received: hello\n");
 });
 
-test("in the example of the core, a server that was cut off catches up from a snapshot @slow", async () => {
+test("the example of the core lets a server that was cut off catch up from a snapshot @slow", async () => {
   expect(await outputOfFile("examples/core-snapshots.mjs")).toMatch(
     /^c restores a total of \d+\na has 25\nb has 25\nc has 25\nc restarts, and its first task is to restore\n$/,
   );

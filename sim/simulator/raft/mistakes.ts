@@ -9,6 +9,7 @@
 
 import { isRaftError } from "../../../src/raft/errors.ts";
 import type { AnyDefinition, AnyRun } from "../../../src/raft/json/definition.ts";
+import type { Machine } from "../../../src/raft/json/machine.ts";
 import { isRefusal, Refusal } from "../../../src/raft/util/refusal.ts";
 import type {
   Application,
@@ -137,10 +138,10 @@ export class MistakesApplication implements Application<DirectCall> {
         // The rollback has brought back all that was refused.
         if (mistakeOf(schedule) === "refusing") this.#changed.clear();
         for (const slot of settled) {
-          const { state, cause } = this.#replicas.machines.get(slot) ?? {};
+          const { state, cause } = this.#replicas.machines.get(slot) as Machine;
           if (cause !== undefined)
             ghost.report("members-converge", `no advice has ended a doubt: ${cause.problem}`, slot);
-          const { payments } = state?.value as { payments: Payments };
+          const { payments } = state.value as { payments: Payments };
           this.#check(`${idOf(slot)} at the end`, payments, [...this.#acknowledged.keys()]);
         }
       },

@@ -1,7 +1,5 @@
 /** The codes and the properties that the store adds to `RaftError`. */
 
-import type {} from "../../raft/errors.ts";
-
 declare module "../../raft/errors.ts" {
   interface ErrorCodes {
     /** A member sends these errors inside a result or an answer. It fails a request only with a code of Raft, which every client knows. */

@@ -56,13 +56,14 @@ const requests = {
   handOver: (to) => bank.node.transferLeadership(to),
   close: () => bank.close(),
 };
-process.on("message", async ({ number, name, args }) => {
+async function answer({ number, name, args }) {
   try {
     process.send({ number, value: await requests[name](...args) });
   } catch (error) {
     process.send({ number, error: { code: error.code, message: error.message } });
   }
-});
+}
+process.on("message", (request) => void answer(request));
 process.send({ number: 0 });
 
 await bank.ready().catch(() => undefined);

@@ -71,9 +71,20 @@ function webSockets(credentialsOf: (name: string) => Credentials): TransportFixt
   };
 }
 
-const streamx = createRequire(import.meta.url)("streamx") as {
+const require = createRequire(import.meta.url);
+const streamx = require("streamx") as {
   Duplex: new (methods: object) => Duplex;
 };
+
+const endFor = (other: () => Duplex): Duplex =>
+  new streamx.Duplex({
+    write: (bytes: Buffer, done: () => void) => (
+      other().push(Buffer.from(bytes)),
+      setImmediate(done)
+    ),
+    final: (done: () => void) => (other().push(null), done()),
+    destroy: (done: () => void) => (other().destroy(), done()),
+  });
 
 /** Connects the members through pairs of streams of streamx. */
 function streamxPairs(): TransportFixture {
@@ -81,15 +92,6 @@ function streamxPairs(): TransportFixture {
     new WeakMap<Transport, string>(),
     new Map<string, Parameters<Listen>[0]>(),
   ];
-  const endFor = (other: () => Duplex): Duplex =>
-    new streamx.Duplex({
-      write: (bytes: Buffer, done: () => void) => (
-        other().push(Buffer.from(bytes)),
-        setImmediate(done)
-      ),
-      final: (done: () => void) => (other().push(null), done()),
-      destroy: (done: () => void) => (other().destroy(), done()),
-    });
   const open: Dial = (address) => {
     const accept = listening.get(address);
     if (accept === undefined) throw new Error("nobody listens");
@@ -221,9 +223,9 @@ test("the WebSocket example disconnects a stranger whose message has more than 6
   );
   await node.start();
   onTestFinished(() => node.transport.close());
-  const stranger = new (createRequire(import.meta.url)("ws").WebSocket)(
-    `ws://${node.address}/raft`,
-  ) as Duplex & { send(bytes: Buffer): void };
+  const stranger = new (require("ws").WebSocket)(`ws://${node.address}/raft`) as Duplex & {
+    send(bytes: Buffer): void;
+  };
   await once(stranger, "open");
 
   stranger.send(Buffer.alloc(64 * 1024 + 1));

@@ -427,13 +427,16 @@ async function write(path: string, flags: ClientFlags & { readonly force?: true 
   const twoPhase = late[0] && { waiting: late.length, oldestAgeMs: late[0].ageMs };
   const createdAt = new Date().toISOString();
   const content = { createdAt, version: version(), runtime: process.version, members, twoPhase };
-  const hide = (_: string, part: unknown) => (typeof part === "string" ? publicText(part) : part);
-  const text = `${JSON.stringify(content, hide, 2)}\n`;
+  const text = `${JSON.stringify(content, withoutPrivateText, 2)}\n`;
   await writeFile(path, text, { mode: PRIVATE_FILE }).catch((error: unknown) => {
     throw storageFailure(error, "cannot write the report");
   });
   print(`Wrote ${path}. It has the names and addresses of the members, but no keys and no values.`);
   if (asked.every((each) => "error" in each)) throw new Exit(1);
+}
+
+function withoutPrivateText(_: string, part: unknown): unknown {
+  return typeof part === "string" ? publicText(part) : part;
 }
 
 /** Returns what the member says about itself, or why it does not. */
