@@ -118,19 +118,19 @@ export class Replicas {
     const call = { client: 0, outcome: undefined as "ok" | undefined, error: undefined, doubt: "" };
     const look = (calmSinceUs: number): void => {
       const silent = [...this.#advice.values()].find(({ text }) => SILENT.test(text));
+      this.#verify(world);
       call.doubt = silent?.text ?? call.doubt;
       const sinceUs = silent === undefined ? calmSinceUs : scheduler.nowUs;
       if (scheduler.nowUs > sinceUs + 2000 * PATIENCE_MS) call.outcome = "ok";
-      else scheduler.after(1000 * LOOK_MS, KIND.fault, undefined, () => compare(sinceUs));
+      else scheduler.after(1000 * LOOK_MS, KIND.fault, undefined, () => look(sinceUs));
     };
-    const compare = (sinceUs: number) => void this.#verify(world).then(() => look(sinceUs));
-    compare(scheduler.nowUs);
+    look(scheduler.nowUs);
     return call;
   }
 
-  async #verify({ nodeAt }: WorkloadWorld<DirectCall>): Promise<void> {
+  #verify({ nodeAt }: WorkloadWorld<DirectCall>): void {
     const leader = [...this.machines.keys()].map(nodeAt).find((node) => node?.isLeader);
-    await leader?.verify().catch(ignore);
+    leader?.verify().catch(ignore);
   }
 
   #connect(
@@ -215,7 +215,7 @@ export class Replicas {
   /** Gives a node the state of another one, and then its code. */
   #repair(world: WorkloadWorld<DirectCall>, slot: number, from: number): void {
     const onRepaired = (): void => {
-      if (this.codeOf(slot) === this.codeOf(from)) return void this.#verify(world);
+      if (this.codeOf(slot) === this.codeOf(from)) return this.#verify(world);
       this.deploy(slot, this.codeOf(from));
       world.restart(slot, `gives ${idOf(slot)} the code of ${idOf(from)} after its repair`);
     };
