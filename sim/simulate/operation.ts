@@ -95,7 +95,7 @@ function commandText(command: Uint8Array | NamedCall): string {
   if (command instanceof NamedCall) return callText(command);
   const text = Buffer.from(command).toString();
   // The bytes of another state machine can begin like those of `jsonCommand`.
-  const call = text.startsWith(MARK.raw) ? commandFrom(text.slice(1)) : undefined;
+  const call = text.startsWith(MARK.raw) ? commandFrom(text.slice(1), "logged") : undefined;
   return isCommandName(call?.name) ? callText(call) : bytesText(command);
 }
 

@@ -211,7 +211,7 @@ export class MachineChecks {
   #contrast(found: unknown, expected: unknown): string {
     if (this.#options.digest !== stateText) return pathDifference("the digest", found, expected);
     try {
-      const [one, other] = [found, expected].map((text) => fromText(text as string, true));
+      const [one, other] = [found, expected].map((text) => fromText(text as string, "trusted"));
       return pathDifference("state", one, other);
     } catch {
       // The text of a state with cycles is not JSON.

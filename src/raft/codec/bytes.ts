@@ -161,6 +161,10 @@ export class ByteReader {
     return this.#at === this.#bytes.length;
   }
 
+  get position(): number {
+    return this.#at;
+  }
+
   /** The next byte, without consuming it. `undefined` at the end. */
   get next(): number | undefined {
     return this.#bytes[this.#at];

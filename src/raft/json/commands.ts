@@ -10,7 +10,7 @@ import type { Outcome, RaftErrorCode } from "../errors.ts";
 import { DECODE_RESULT } from "../interfaces/state-machine.ts";
 import { format, isObject } from "../util/check-options.ts";
 import { isRefusal, Refusal } from "../util/refusal.ts";
-import { fromText, toText } from "./values.ts";
+import { fromText, toText, type Origin } from "./values.ts";
 
 /** The bytes of a command for a definition. The property `~call` carries the types of its name and input, and does not exist at runtime. */
 export type JsonCommand<Call> = Uint8Array & { readonly "~call": Call };
@@ -65,12 +65,15 @@ export function lineOf(name: string, input: unknown): string {
   }
 }
 
-/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop every member. @internal */
-export function commandFrom(line: string): { name: string; input: unknown } | undefined {
+/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop every member. Only a new line can throw, as in `fromText`. @internal */
+export function commandFrom(
+  line: string,
+  origin: Origin,
+): { name: string; input: unknown } | undefined {
   const tab = line.indexOf("\t");
   try {
     if (tab < 0) return { name: line, input: undefined };
-    return { name: line.slice(0, tab), input: fromText(line.slice(tab + 1)) };
+    return { name: line.slice(0, tab), input: fromText(line.slice(tab + 1), origin) };
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
     return undefined;
@@ -97,10 +100,10 @@ export function errorLine(code: RaftErrorCode, outcome: Outcome, message: string
 /** Decodes a result. Throws the `Refusal` or the `RaftError` that it stands for. @internal */
 export function resultFrom(line: string): unknown {
   if (line.startsWith(MARK.refusal)) {
-    const { code, fields } = fromText(line.slice(1), true) as Refusal;
+    const { code, fields } = fromText(line.slice(1), "trusted") as Refusal;
     throw new Refusal(code, fields);
   }
-  if (!line.startsWith(MARK.error)) return line === "" ? undefined : fromText(line, true);
+  if (!line.startsWith(MARK.error)) return line === "" ? undefined : fromText(line, "trusted");
   const [code, outcome, message] = JSON.parse(line.slice(1)) as Parameters<typeof errorLine>;
   throw new RaftError(code, message, { outcome });
 }

@@ -361,7 +361,7 @@ export function fieldsOf(state: object): string[] {
 function initialOf({ initial }: AnyDefinition): object {
   try {
     const text = toText("initial", initial);
-    if (Buffer.byteLength(text) <= MAX_VALUE_BYTES) return fromText(text, true) as object;
+    if (Buffer.byteLength(text) <= MAX_VALUE_BYTES) return fromText(text, "trusted") as object;
     throw new RangeError(`initial must have at most ${MAX_VALUE_BYTES} bytes as JSON`);
   } catch (cause) {
     throw rejection("RAFT_INVALID_OPTION", messageOf(cause), { cause });

@@ -22,7 +22,7 @@ import { RaftError, rejection, Unserializable } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { MachineHost } from "../interfaces/extension.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
-import { isObject, sizeOf } from "../util/check-options.ts";
+import { isObject, putField, sizeOf } from "../util/check-options.ts";
 import {
   base64Of,
   emptyOf,
@@ -33,7 +33,6 @@ import {
   kindOf,
   leafToJson,
   MUTATORS,
-  putField,
   revived,
   stepOf,
 } from "./values.ts";
@@ -492,7 +491,7 @@ class Reader {
 
   read(tokens: readonly unknown[]): void {
     for (const token of tokens) {
-      if (!Array.isArray(token)) this.#add(revived(token, true, 0));
+      if (!Array.isArray(token)) this.#add(revived(token, "trusted", 0));
       else if (typeof token[0] !== "number") this.#open(token[0] as string | undefined, token[1]);
       else if (token[0] >= 0) this.#add(this.#objects[token[0]]);
       else {

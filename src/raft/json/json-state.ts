@@ -3,7 +3,7 @@
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Wait } from "../interfaces/waiting.ts";
 import { checkOptions } from "../util/check-options.ts";
-import { MARK, type JsonCommand } from "./commands.ts";
+import type { JsonCommand } from "./commands.ts";
 import { Coordinator } from "./coordinator.ts";
 import { definitionRules, REQUIRED } from "./definition.ts";
 import type {
@@ -15,7 +15,7 @@ import type {
   CommandsOf,
   StatesOf,
 } from "./definition.ts";
-import { isParsed, Machine } from "./machine.ts";
+import { isParsed, Machine, writesIn } from "./machine.ts";
 import type { DeepReadonly } from "./values.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 
@@ -89,6 +89,7 @@ export function stateMachineOf(
       prepareCommand: (payload) => machine.prepare(payload),
       isPrepared: isParsed,
       writesIn,
+      checkingAnswer: (asked, check) => () => check(machine.answerTo(asked)),
     },
     version: () => machine.version,
     apply: (entries) => machine.apply(entries),
@@ -97,11 +98,4 @@ export function stateMachineOf(
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),
   };
-}
-
-function writesIn(payload: Uint8Array): number {
-  if (payload[0] !== MARK.batch.charCodeAt(0)) return 1;
-  let count = 0;
-  for (let at = 0; (at = payload.indexOf(MARK.parsed.charCodeAt(0), at + 1)) > 0;) count += 1;
-  return count || 1;
 }

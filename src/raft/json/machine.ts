@@ -16,14 +16,15 @@ import type { MachineHost } from "../interfaces/extension.ts";
 import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Notifier, Wait } from "../interfaces/waiting.ts";
-import { isObject, sizeOf } from "../util/check-options.ts";
+import { BOUNDS } from "../util/bounds.ts";
+import { isObject, putField, sizeOf } from "../util/check-options.ts";
 import { privateText } from "../util/logging.ts";
 import { isRefusal } from "../util/refusal.ts";
 import { commandFrom, describeThrown, errorLine, lineOf, MARK, resultLine } from "./commands.ts";
 import { assertFits, fieldsOf, upgraded, versionOf, versionsOf } from "./definition.ts";
 import type { AnyDefinition, CommandInfo, Outline, Version } from "./definition.ts";
 import { HeldState, inSlices, mix } from "./held-state.ts";
-import { copyOf, fromText, kindOf, putField } from "./values.ts";
+import { copyOf, fromText, kindOf, MAX_DIGITS } from "./values.ts";
 import { Watermark } from "./watermark.ts";
 
 /**
@@ -67,6 +68,9 @@ interface Cause {
 
 const NO_EXCEPTIONS: Exceptions = [0, 0, 0];
 const NOT_JSON = "the command is not a name with JSON: use jsonCommand";
+
+/** The limits of a batch. The name of its sender needs a few bytes, too. */
+const BATCH = { commands: BOUNDS.batchedCalls, bytes: BOUNDS.writeBatchBytes + 64 };
 
 /** Maximum number of characters of the results in a batch. As UTF-8, they fit into a response. */
 const MAX_BATCH_RESULTS = 2 ** 20;
@@ -160,9 +164,9 @@ export class Machine {
 
   /** Implements `Extension.prepareCommand`. Throws like `parse`. */
   prepare(payload: Uint8Array): Uint8Array {
-    if (isParsed(payload)) return payload;
+    if (isParsed(payload)) return checkParsed(payload);
     const text = textOf(payload);
-    const command = text.startsWith(MARK.raw) ? commandFrom(text.slice(1)) : undefined;
+    const command = text.startsWith(MARK.raw) ? commandFrom(text.slice(1), "new") : undefined;
     if (command === undefined) throw rejection("RAFT_INVALID_COMMAND", NOT_JSON);
     return this.parse(command.name, command.input);
   }
@@ -185,13 +189,17 @@ export class Machine {
     return results;
   }
 
-  /** Runs a function on the state, or else the definition's `query`. Returns a copy of the answer. */
+  /** Returns a copy of the answer. */
   query(asked: unknown): unknown {
+    const answer = this.answerTo(asked);
+    return answer instanceof Wait ? answer : copyOf("answer", answer);
+  }
+
+  /** Runs a function on the state, or else the definition's `query`. The answer can be a part of the state. */
+  answerTo(asked: unknown): unknown {
     const { state, version, definition } = this;
-    let answer: unknown = state.value;
-    if (typeof asked === "function") answer = asked(this.view, { version });
-    else if (definition.query !== undefined) answer = definition.query(this.view, asked);
-    return answer instanceof Wait ? answer : copyOf("answer", observed(answer));
+    if (typeof asked === "function") return observed(asked(this.view, { version }));
+    return definition.query ? observed(definition.query(this.view, asked)) : state.value;
   }
 
   /** Returns a `Wait` for the next `revision`. */
@@ -229,7 +237,9 @@ export class Machine {
   #applyEntry(entry: AppliedCommand): string | Promise<string> {
     const text = textOf(entry.payload);
     if (text.startsWith(MARK.decision))
-      return this.#decide(fromText(text.slice(1), true) as Decision, entry)?.then(() => "") ?? "";
+      return (
+        this.#decide(fromText(text.slice(1), "trusted") as Decision, entry)?.then(() => "") ?? ""
+      );
     if (text.startsWith(MARK.batch))
       return inSlices(this.#applyBatch(text.slice(1), entry), this.state.host?.clock);
     const result = this.#applyCommand(text.slice(1), entry);
@@ -258,7 +268,7 @@ export class Machine {
   }
 
   #applyCommand(line: string, entry: AppliedCommand): string {
-    const command = commandFrom(line);
+    const command = commandFrom(line, "logged");
     if (command === undefined) return errorLine("RAFT_INVALID_COMMAND", "rejected", NOT_JSON);
     const { name, input } = command;
     // `assertFits` has made sure that the code has the names in the log.
@@ -445,6 +455,26 @@ export class Machine {
 /** Whether a payload has commands that a member has parsed. */
 export function isParsed([first]: Uint8Array): boolean {
   return first === MARK.parsed.charCodeAt(0) || first === MARK.batch.charCodeAt(0);
+}
+
+/** Returns a parsed payload. Throws if it exceeds a limit that the calls of `replicate` keep. */
+function checkParsed(payload: Uint8Array): Uint8Array {
+  const isBatch = payload[0] === MARK.batch.charCodeAt(0);
+  if (isBatch && (payload.length > BATCH.bytes || writesIn(payload) > BATCH.commands))
+    throw new RangeError(`a batch has at most ${BATCH.commands} commands and ${BATCH.bytes} bytes`);
+  const text = payload.length > MAX_DIGITS ? textOf(payload) : "";
+  // An escape can hide the tag.
+  if (/\$bigint|\\u00[2-7]/.test(text))
+    for (const line of isBatch ? text.split(MARK.parsed) : [text]) commandFrom(line, "new");
+  return payload;
+}
+
+/** Implements `Extension.writesIn`. */
+export function writesIn(payload: Uint8Array): number {
+  if (payload[0] !== MARK.batch.charCodeAt(0)) return 1;
+  let count = 0;
+  for (let at = 0; (at = payload.indexOf(MARK.parsed.charCodeAt(0), at + 1)) > 0;) count += 1;
+  return count || 1;
 }
 
 /** Returns a value of a user's function. A promise is refused later, but its rejection would end the process, also after a restart. */

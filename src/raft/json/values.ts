@@ -7,15 +7,23 @@
 
 import { inspect } from "node:util";
 import { isDate, isProxy } from "node:util/types";
-import { isObject } from "../util/check-options.ts";
+import { isObject, listFor, putField } from "../util/check-options.ts";
 
 type Fields = Record<string, unknown>;
 
 /** Gets what is wrong with a value, such as `"is a function"`. */
 type OnUnfit = (problem: string) => void;
 
+/** The source of a text: our own encoder, a command in the log, or a command that a client has just sent. */
+export type Origin = "trusted" | "logged" | "new";
+
 /** Maximum nesting depth. The limit of the stack would differ between members. */
 const MAX_DEPTH = 500;
+
+/** Maximum number of digits of a `bigint` in an input. The time to convert one grows faster than its length. */
+export const MAX_DIGITS = 10_000;
+const TOO_MANY_DIGITS = `is a bigint of more than ${MAX_DIGITS} digits`;
+const TOO_BIG = 10n ** BigInt(MAX_DIGITS);
 
 const RESERVED =
   /^(?:\$+(?:Map|Set|Date|Buffer|Uint8Array|bare|sparse|number|bigint|undefined)|\$*__proto__)$/;
@@ -35,7 +43,7 @@ export const MUTATORS: readonly string[] = [
 
 /**
  * Returns one line of JSON. Throws a `TypeError` with the path of a part that would come back changed, beginning with `name`. An `"input"`
- * must have no holes. A `"result"` or an `"answer"` never enters the state, so its getters run, and its hidden fields are left out.
+ * must have no holes, and no `bigint` beyond `MAX_DIGITS`. A `"result"` or an `"answer"` never enters the state, so its getters run, and its hidden fields are left out.
  */
 export function toText(name: string, value: unknown): string {
   return JSON.stringify(isJsonLeaf(value) ? value : new Converter(name, false).convert(value));
@@ -43,10 +51,10 @@ export function toText(name: string, value: unknown): string {
 
 /**
  * Reverses `toText`. Throws a `SyntaxError` for invalid input. Only a trusted text can have holes, with which a few bytes could keep every
- * member busy forever.
+ * member busy forever. Throws a `RangeError` for a `bigint` beyond `MAX_DIGITS` in a new text.
  */
-export function fromText(text: string, isTrusted = false): unknown {
-  return revived(JSON.parse(text), isTrusted, 0);
+export function fromText(text: string, origin: Origin): unknown {
+  return revived(JSON.parse(text), origin, 0);
 }
 
 /** Returns a deep copy in which nothing is frozen. Throws like `toText`. */
@@ -131,22 +139,12 @@ export function fieldOf(item: object, key: string, onUnfit: OnUnfit): unknown {
   return field["value"];
 }
 
-/** Sets a field, also one that is named `__proto__`. */
-export function putField(item: object, key: string, value: unknown): void {
-  if (key !== "__proto__") (item as Fields)[key] = value;
-  else
-    Object.defineProperty(item, key, {
-      value,
-      writable: true,
-      enumerable: true,
-      configurable: true,
-    });
-}
-
 /** Returns a new object of a kind. `size` is the length of an array or of bytes, or the time of a `Date`. */
 export function emptyOf(kind: string, size = 0): object {
   if (kind === "Object") return {};
-  if (kind === "Array") return size === 0 ? [] : Object.assign([], { length: size });
+  // After the first length, V8 reserves no memory for holes.
+  if (kind === "Array")
+    return size === 0 ? [] : Object.assign([], { length: 2 ** 32 - 1 }, { length: size });
   if (isCollection(kind)) return kind === "Map" ? new Map() : new Set();
   if (isBytes(kind)) return kind === "Buffer" ? Buffer.alloc(size) : new Uint8Array(size);
   // oxlint-disable-next-line no-restricted-globals -- This reads no clock.
@@ -163,27 +161,30 @@ export const stepOf = (key: string | number): string =>
   typeof key === "number" ? `[${key}]` : `.${key}`;
 
 /** Replaces the tags in a parsed value, in place. */
-export function revived(json: unknown, isTrusted: boolean, depth: number): unknown {
+export function revived(json: unknown, origin: Origin, depth: number): unknown {
   if (!isObject(json)) return json;
   if (depth > MAX_DEPTH) throw new SyntaxError("the value is nested too deeply");
   if (Array.isArray(json)) {
-    for (let at = 0; at < json.length; at += 1) json[at] = revived(json[at], isTrusted, depth + 1);
+    for (let at = 0; at < json.length; at += 1) json[at] = revived(json[at], origin, depth + 1);
     return json;
   }
   const keys = Object.keys(json);
-  if (keys.some(isReserved)) return untagged(json, isTrusted, depth);
+  if (keys.some(isReserved)) return untagged(json, origin, depth);
   for (const key of keys)
     if (typeof json[key] === "object")
-      putField(json, key, revived(json[key], isTrusted, depth + 1));
+      (json as Fields)[key] = revived(json[key], origin, depth + 1);
   return json;
 }
 
-function untagged(json: Fields, isTrusted: boolean, depth: number): unknown {
-  const part = (item: unknown): unknown => revived(item, isTrusted, depth + 1);
+function untagged(json: Fields, origin: Origin, depth: number): unknown {
+  const part = (item: unknown): unknown => revived(item, origin, depth + 1);
   const { $number, $bigint, $Date, $Map, $Set, $Buffer, $Uint8Array, $bare, $sparse } = json;
   if ("$undefined" in json) return undefined;
   if (typeof $number === "string") return Number($number);
-  if (typeof $bigint === "string") return BigInt($bigint);
+  if (typeof $bigint === "string") {
+    if (origin !== "new" || $bigint.length <= "-".length + MAX_DIGITS) return BigInt($bigint);
+    throw new RangeError(`a part of the input ${TOO_MANY_DIGITS}`);
+  }
   if (typeof $Date === "string") return emptyOf("Date", Number($Date));
   if (typeof $Buffer === "string") return bytesOf("Buffer", Buffer.from($Buffer, "base64"));
   if (typeof $Uint8Array === "string")
@@ -191,9 +192,12 @@ function untagged(json: Fields, isTrusted: boolean, depth: number): unknown {
   if (Array.isArray($Set)) return new Set($Set.map(part));
   if (Array.isArray($Map)) return new Map($Map.map(part).filter(Array.isArray) as []);
   const fields = $bare ?? $sparse ?? json;
-  if (!isObject(fields) || ($sparse !== undefined && !isTrusted))
+  if (!isObject(fields) || ($sparse !== undefined && origin !== "trusted"))
     throw new SyntaxError("invalid tag");
-  const value = emptyOf($bare ? "bare" : $sparse ? "Array" : "Object");
+  const value = emptyOf(
+    $bare ? "bare" : $sparse ? "Array" : "Object",
+    $sparse ? Number(fields["length"]) : 0,
+  );
   for (const [key, item] of Object.entries(fields))
     putField(value, isReserved(key) ? key.replace("$", "") : key, part(item));
   return value;
@@ -212,8 +216,11 @@ class Converter {
   }
 
   convert(item: unknown): unknown {
+    if (isJsonLeaf(item)) return item;
     if (!isObject(item)) {
-      const json = leafToJson(item, this.#refuse);
+      const isBig = typeof item === "bigint" && (item >= TOO_BIG || -item >= TOO_BIG);
+      if (isBig && this.#name === "input") this.#refuse(TOO_MANY_DIGITS);
+      const json = isBig && this.#isCopy ? item : leafToJson(item, this.#refuse);
       return this.#isCopy ? item : json;
     }
     if (this.#parents.includes(item)) this.#refuse("contains itself");
@@ -233,7 +240,7 @@ class Converter {
     const keys = keysOf(item, kind, this.#refuse, isStrict);
     if (keys === undefined) return this.#items(item, kind);
     if (kind === "Array" && this.#name === "input") this.#refuse("has holes or named fields");
-    const fields = this.#isCopy ? emptyOf(kind) : {};
+    const fields = this.#isCopy ? emptyOf(kind, kind === "Array" ? Number(item["length"]) : 0) : {};
     for (const key of keys) {
       this.#path.push(key);
       const part = this.convert(isStrict ? fieldOf(item, key, this.#refuse) : item[key]);
@@ -252,10 +259,11 @@ class Converter {
       return this.#isCopy
         ? bytesOf(kind, item as Uint8Array)
         : { [`$${kind}`]: base64Of(item as Uint8Array) };
-    const items: unknown[] = [];
+    const items = listFor(Array.isArray(item) ? item.length : 0);
+    let at = 0;
     for (const part of item as Iterable<unknown>) {
-      this.#path.push(items.length);
-      items.push(this.convert(part));
+      this.#path.push(at);
+      items[at++] = this.convert(part);
       this.#path.pop();
     }
     if (kind === "Array") return items;

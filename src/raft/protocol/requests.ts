@@ -14,8 +14,8 @@
  * The patience is the time in milliseconds for which a command or a query may wait for its turn (`util/load-shedding.ts`). 0 means no limit.
  */
 
-import { decode, encode } from "../codec/msgpack.ts";
-import { isHarmless } from "../codec/msgpack-reader.ts";
+import { encode } from "../codec/msgpack.ts";
+import { MAX_DATA_DEPTH, readData } from "../codec/msgpack-reader.ts";
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import { messageOf, rejection } from "../errors.ts";
 import { sessionCommandBytes, writeSessionCommand } from "../codec/sessions.ts";
@@ -151,7 +151,7 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
     const id = reader.integer();
     const patienceMs = reader.uint32();
     const body = reader.bytes(reader.uint32());
-    // Decoded queries can be fifty times as large.
+    // Decoded queries can be fifty times as large, and 130 times if they have little besides nested objects.
     if (
       kind !== KINDS.propose &&
       KNOWN_KINDS.has(kind) &&
@@ -304,8 +304,7 @@ function membersOrUnknown(id: number, query: unknown): ClientRequest {
 function queryIn(body: Uint8Array): unknown {
   if (body.length > MAX_QUERY_BYTES)
     throw badFrame(`contains a query of ${body.length} bytes; the maximum is ${MAX_QUERY_BYTES}`);
-  if (body.length > 256 && !isHarmless(body, Infinity)) throw badFrame("contains an invalid query");
-  return decode(body);
+  return readData(body);
 }
 
 /** Encodes a query. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
@@ -313,6 +312,8 @@ export function encodeQuery(query: unknown): Uint8Array {
   let bytes: Uint8Array;
   try {
     bytes = encode(query);
+    // The member would close the connection, which other calls share.
+    if (bytes.length > MAX_DATA_DEPTH && bytes.length <= MAX_QUERY_BYTES) readData(bytes);
   } catch (cause) {
     const text = `the query is not plain data: ${messageOf(cause)}`;
     throw rejection("RAFT_INVALID_COMMAND", text, { cause });

@@ -389,7 +389,8 @@ export class ServedConnection<Query, Result, Answer>
       this.#respond({ type: "failed", id, error });
       return;
     }
-    if (!this.#begin(id, bytes + (this.#options.overheadOf?.(query) ?? 0))) return;
+    const { overheadOf = () => overheadOfObjects(value) } = this.#options;
+    if (!this.#begin(id, bytes + (overheadOf(query) ?? 0))) return;
     this.#server.reads.onRequest();
     if (confirmation === undefined)
       this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type], patience);
@@ -452,6 +453,12 @@ export class ServedConnection<Query, Result, Answer>
     const isDeaf = this.#outbox.heldBack > CLOSE_FACTOR * this.#maxOutstanding + this.#maxWaited;
     if (isDeaf && !this.#closed) this.#connection.close();
   }
+}
+
+/** Returns the extra bytes to count for the objects in a query, so that it needs at most fifty times as much memory as it counts for. */
+function overheadOfObjects(value: unknown): number {
+  if (!isObject(value) || value instanceof Uint8Array) return isObject(value) ? 4 : 0;
+  return Object.values(value).reduce((sum: number, part) => sum + overheadOfObjects(part), 4);
 }
 
 /** Converts an exception of the state machine to a `RaftError`. */

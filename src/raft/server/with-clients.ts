@@ -3,7 +3,7 @@
 import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
-import { encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
+import { checkAnswer, encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
 import { packSessionResult, payloadIn, withLimits } from "../codec/sessions.ts";
 import type { SessionLimits, SessionResult } from "../codec/sessions.ts";
 import { BOUNDS, type Bounds } from "../util/bounds.ts";
@@ -138,6 +138,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
   const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
   const encode = extension === undefined ? encodeResult : encodeImmutable;
   if (extension !== undefined) Object.assign(stateMachine, { extension });
+  const { checkingAnswer, isPrepared } = (stateMachine as ExtendedMachine).extension ?? {};
   const timeline = new Timeline();
   const limits = (): SessionLimits => sessionLimitsOf(sessions, bounds);
   const server = {
@@ -145,12 +146,14 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     maxOutstanding,
     bounds,
     timeline,
-    parseQuery: (value: unknown) =>
-      parseQuery === undefined ? (value as Query) : parseQuery(value),
+    parseQuery(value: unknown) {
+      const query = parseQuery === undefined ? value : parseQuery(value);
+      return (checkingAnswer === undefined ? query : checkingAnswer(query, checkAnswer)) as Query;
+    },
     // The result in it was encoded when the session kept it.
     toPlain: packSessionResult,
     answerToPlain: encode,
-    rights: onlyMembersSend((stateMachine as ExtendedMachine).extension?.isPrepared),
+    rights: onlyMembersSend(isPrepared),
     complete: (bytes: Uint8Array) => withLimits(bytes, limits),
     writesIn: (bytes: Uint8Array): number => machine.extension?.writesIn?.(bytes) ?? 1,
     canWait:

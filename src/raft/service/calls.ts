@@ -259,14 +259,14 @@ export class DefinitionCalls {
     };
     try {
       last = (await this.read(look, { signal })) as string;
-      yield fromText(last, true);
+      yield fromText(last, "trusted");
       for (;;) {
         await scope.sleep(Math.max(this.#watchesRestUntil, lookedAt + WATCH.minMs) - this.#now);
         const text = await this.#poll(look, { signal }).catch((error: unknown) => {
           if (codeOf(error) !== "RAFT_OVERLOADED") throw error;
           lookedAt = this.#now;
         });
-        if (typeof text === "string" && text !== last) yield fromText((last = text), true);
+        if (typeof text === "string" && text !== last) yield fromText((last = text), "trusted");
       }
     } catch (error) {
       if (!scope.hasEnded || node.failure !== undefined) throw node.failure ?? error;

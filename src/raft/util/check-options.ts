@@ -217,6 +217,49 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
   return typeof value === "object" && value !== null;
 }
 
+/** Up to this number, V8 keeps the fields with numbers as names in an array, however empty that is. */
+const FAR_INDEX = 5000;
+const ORDINARY = { writable: true, enumerable: true, configurable: true };
+
+/**
+ * Sets a field of a new object, also one that is named `__proto__`. All code that decodes or copies a value must use it: an assignment, a
+ * spread, `Object.fromEntries` and `structuredClone` each need 12 KB for `{ 1000: 1 }`. `JSON.parse` does not have this fault.
+ */
+export function putField(item: object, key: string, value: unknown): void {
+  if (key.charCodeAt(0) <= 57) prepareGap(item, Number(key));
+  if (key !== "__proto__") (item as Record<string, unknown>)[key] = value;
+  else Object.defineProperty(item, key, { value, ...ORDINARY });
+}
+
+/** Makes V8 use a hash table for the numbers of an object, until they are dense. */
+function prepareGap(item: object, index: number): void {
+  if (!(index > 4 && index < FAR_INDEX) || index - 1 in item || FAR_INDEX in item) return;
+  if (!Array.isArray(item) && Reflect.set(item, FAR_INDEX, 0))
+    Reflect.deleteProperty(item, FAR_INDEX);
+}
+
+/** Like `Object.fromEntries`, with `putField`. */
+export function objectFrom(
+  entries: readonly (readonly [string, unknown])[],
+): Record<string, unknown> {
+  const item = {};
+  for (const [key, value] of entries) putField(item, key, value);
+  return item;
+}
+
+/** Like `{ ...item }`, with `putField`. `first` is the name of the first field, which is a number if any name is. */
+export function shallowCopy(item: object, first = "none"): Record<string, unknown> {
+  return first.charCodeAt(0) <= 57
+    ? Object.assign(objectFrom(Object.entries(item)), item)
+    : { ...item };
+}
+
+/** Returns an array to be filled with `length` items. `[]` would reserve room for 17 at its first item. */
+export function listFor(length: number): unknown[] {
+  // oxlint-disable-next-line unicorn/no-new-array -- `Array.from` is much slower.
+  return new Array<unknown>(Math.min(length, 16));
+}
+
 /** Description of the symbols that mark a `SpreadGroup`. It is compared as text, because two copies of the package can be loaded. */
 const MARK = "quorate.spread";
 

@@ -4,7 +4,8 @@
  */
 
 import type { EventEmitter } from "node:events";
-import { arrayFrom, decode, encode } from "../../raft/codec/msgpack.ts";
+import { readData } from "../../raft/codec/msgpack-reader.ts";
+import { arrayFrom, encode } from "../../raft/codec/msgpack.ts";
 import { messageOf } from "../../raft/errors.ts";
 import {
   checkOptions,
@@ -315,7 +316,7 @@ function decodeWith({ _parser: parser }: Server, bytes: Uint8Array): unknown {
   const decoder = new parser.Decoder();
   Object.assign(Reflect.get(decoder, "opts") ?? {}, NO_LIMITS);
   decoder.on("decoded", ({ data }: { data: unknown[] }) => (message = data[1]));
-  for (const frame of arrayFrom(decode(bytes))) decoder.add(textOrBuffer(frame));
+  for (const frame of arrayFrom(readData(bytes))) decoder.add(textOrBuffer(frame));
   return message;
 }
 

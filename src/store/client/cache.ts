@@ -8,6 +8,7 @@ import {
   integer,
   isObject,
   throwIfInvalid,
+  shallowCopy,
 } from "../../raft/util/check-options.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
@@ -230,7 +231,8 @@ function forReader<Value>(value: Value): Value {
   // oxlint-disable-next-line no-restricted-globals -- This reads no clock.
   if (isDate(value)) return new Date(value) as Value;
   if (Array.isArray(value)) return Object.freeze(value.map(forReader)) as Value;
-  const fields = Object.entries(value as object).map(([name, part]) => [name, forReader(part)]);
-  // The spread keeps hidden fields.
-  return Object.freeze({ ...value, ...Object.fromEntries(fields) }) as Value;
+  // The copy keeps hidden fields.
+  const copy = shallowCopy(value as object, Object.keys(value as object)[0]);
+  for (const name of Object.keys(copy)) copy[name] = forReader(copy[name]);
+  return Object.freeze(copy) as Value;
 }

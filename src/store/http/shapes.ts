@@ -5,7 +5,7 @@ import type { Fields } from "../../raft/codec/rules.ts";
 import { rejection, type RaftError } from "../../raft/errors.ts";
 import { dateFor, dateIn, exactJson, textOf } from "../protocol/plain-data.ts";
 import { orInvalid, type PlainValue } from "../protocol/values.ts";
-import { format, isObject, oneOf, type Rule } from "../../raft/util/check-options.ts";
+import { format, isObject, oneOf, type Rule, objectFrom } from "../../raft/util/check-options.ts";
 
 /** A JSON Schema in the dialect of OpenAPI 3.1. */
 export type Schema = Readonly<Record<string, unknown>>;
@@ -219,7 +219,7 @@ function dataFrom(name: string, json: unknown, depth: number): unknown {
     if (entries.length === 1) return bytesIn(`$bytes in ${name}`, json["$bytes"]);
     throw invalid(`an object with $bytes in ${name} must have no other field`);
   }
-  return Object.fromEntries(
+  return objectFrom(
     entries.map(([field, item]) => [
       /^\$+bytes$/.test(field) ? field.slice(1) : field,
       dataFrom(name, item, depth + 1),

@@ -1,7 +1,7 @@
 /** Converts the fields of an error that a machine has thrown to plain data, and back. */
 
 import { isError } from "../../raft/errors.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject, objectFrom, putField } from "../../raft/util/check-options.ts";
 import { isPlainObject, isValidDate, textOf } from "./plain-data.ts";
 
 /** Maximum length of the message of an error, and of its fields together. */
@@ -57,8 +57,8 @@ export function errorWith(name: string, message: string, fields: object, frames 
   error.stack = `${name}: ${message}${frames}`;
   // A refusal always has `fields`, even if they were too large.
   if (Reflect.get(fields, "isRefusal") === true) Object.assign(error, { fields: {} });
-  // An assignment would give a field `__proto__` a special meaning.
-  return Object.defineProperties(error, Object.getOwnPropertyDescriptors(revivedFields(fields)));
+  for (const [key, part] of Object.entries(fields)) putField(error, key, revived(part));
+  return error;
 }
 
 /** Calls `get` and returns its result, or `undefined` if it throws. */
@@ -84,7 +84,7 @@ function plainFields(error: object, limits: (typeof LIMITS)[number]): object {
     });
   const objectOf = (item: object, all: readonly string[]): object => {
     const names = all.slice(0, Math.max(MIN_FIELDS, limits.items));
-    return Object.fromEntries(partsOf(item, names).map((part, at) => [names[at], part]));
+    return objectFrom(partsOf(item, names).map((part, at) => [names[at] as string, part]));
   };
   const convert = (item: unknown): unknown => {
     if (typeof item === "string" || item instanceof Uint8Array)
@@ -125,9 +125,6 @@ function revived(item: unknown): unknown {
   if (!isPlainObject(item)) return item;
   const { name, message, [MARK]: mark, ...fields } = item;
   const isMarked = mark === true && typeof name === "string" && typeof message === "string";
-  return isMarked ? errorWith(name, message, fields) : revivedFields(item);
-}
-
-function revivedFields(fields: object): object {
-  return Object.fromEntries(Object.entries(fields).map(([name, part]) => [name, revived(part)]));
+  if (isMarked) return errorWith(name, message, fields);
+  return objectFrom(Object.entries(item).map(([key, part]) => [key, revived(part)]));
 }

@@ -6,6 +6,7 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
+import { objectFrom, putField, shallowCopy } from "../../raft/util/check-options.ts";
 import { isPlainObject } from "./plain-data.ts";
 
 const HIDDEN = Symbol.for("quorate.hidden");
@@ -106,7 +107,8 @@ export function withHidden(
   if (!Array.isArray(input) && !Array.isArray(output)) {
     const hidden = input[HIDDEN]?.(isCopy ? undefined : prefix, input) ?? [];
     const missing = hidden.filter(([name]) => fieldOf(output, name) === undefined);
-    return { ...copy, ...Object.fromEntries(missing) };
+    for (const [name, value] of missing) putField(copy, name, value);
+    return copy;
   }
   const moved = Object.values(input).filter(
     (item, at) => output[at] === undefined || new Comparison("", item, output[at]).changed,
@@ -137,9 +139,12 @@ export function snapshotOf(data: unknown): unknown {
   if (data instanceof Date) return data.constructor.name === "Date" ? new Date(data) : data;
   if (data instanceof Uint8Array) return Buffer.isBuffer(data) ? Buffer.from(data) : data.slice();
   if (!isContainer(data)) return data;
-  const copy: Record<string, unknown> = { ...data };
-  for (const name in copy) if (typeof copy[name] === "object") copy[name] = snapshotOf(copy[name]);
-  return copy;
+  let copy: Record<string, unknown> | undefined;
+  for (const name in data) {
+    copy ??= shallowCopy(data, name);
+    if (typeof data[name] === "object") copy[name] = snapshotOf(data[name]);
+  }
+  return copy ?? { ...data };
 }
 
 function mark(copy: object, own: string, fieldsFor: (written: Container) => Fields): object {
@@ -153,7 +158,7 @@ function mark(copy: object, own: string, fieldsFor: (written: Container) => Fiel
 
 function mapped(data: Container, convert: (part: unknown, name: string) => unknown): object {
   if (Array.isArray(data)) return data.map((item, at) => convert(item, String(at)));
-  return Object.fromEntries(Object.keys(data).map((name) => [name, convert(data[name], name)]));
+  return objectFrom(Object.keys(data).map((name) => [name, convert(data[name], name)]));
 }
 
 function fieldOf(data: Container, name: string): unknown {

@@ -206,7 +206,8 @@ describe("results and answers of a state machine with clients", () => {
 
   test.each([
     ["is not plain data", Symbol("no data"), "it is not plain data"],
-    ["is longer than 8 MiB", "x".repeat(2 ** 23), "it has 8388613 bytes; the maximum is 8388608"],
+    ["is longer than 8 MiB", "x".repeat(2 ** 23), "it has more than the maximum of 8388608 bytes"],
+    ["needs more than 8 MiB", "ä".repeat(2 ** 22), "it has 8388613 bytes; the maximum is 8388608"],
   ])(
     "a call rejects without a retry if its result %s, and the members continue",
     async (_, value, problem) => {

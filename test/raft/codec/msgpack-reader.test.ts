@@ -4,9 +4,10 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { isVerdict } from "../../../src/raft/errors.ts";
 import {
-  isHarmless,
+  MAX_DATA_DEPTH,
   MAX_DEPTH,
   MAX_VALUES,
+  readData,
   readValue,
 } from "../../../src/raft/codec/msgpack-reader.ts";
 import { decode, encode } from "../../../src/raft/codec/msgpack.ts";
@@ -72,11 +73,32 @@ test("store rule 110: the limits are exact", () => {
   expect(reading(halves(MAX_VALUES + 1))).toThrow("more than 100000 values");
 });
 
-test("bytes are harmless for msgpackr up to a number of levels and values, and with one bundle of strings", () => {
-  const bundle = [0xd6, 0x62, 0, 0, 0, 0];
-  expect([2, 1].map((max) => isHarmless(encode([1, ["a"], null]), max))).toEqual([true, false]);
-  const nulls = [0, 1].map((more) => new Uint8Array(MAX_VALUES + more).fill(0xc0));
-  expect(nulls.map((bytes) => isHarmless(bytes, 0))).toEqual([true, false]);
-  expect(isHarmless(Uint8Array.from(bundle), Infinity)).toBe(true);
-  expect(isHarmless(Uint8Array.from([...bundle, ...bundle]), Infinity)).toBe(false);
+test("the reader of queries and results returns the same as msgpackr for all that it encodes", () => {
+  const odd = fc.constantFrom(
+    "\ud83d",
+    "\uFFFD",
+    `\uFEFF${"x".repeat(70)}`,
+    2n ** 40n,
+    -(2n ** 40n),
+  );
+  const any = fc.anything({
+    withMap: false,
+    withSet: true,
+    key: fc.stringMatching(/^[a-c\d]{0,4}$/),
+  });
+  const map = fc
+    .dictionary(fc.nat().map(String), value)
+    .map((each) => new Map(Object.entries(each)));
+  const date = fc.date({ noInvalidDate: true });
+  const property = fc.property(fc.oneof(any, value, odd, map, date), (given) => {
+    expect(readData(encode([given]))).toEqual(decode(encode([given])));
+  });
+  fc.assert(property, { numRuns: 300 });
+});
+
+test("the reader of queries and results has an exact depth, and keeps a field __proto__", () => {
+  expect(readData(encode(nested(MAX_DATA_DEPTH)))).toEqual(nested(MAX_DATA_DEPTH));
+  expect(() => readData(encode(nested(MAX_DATA_DEPTH + 1)))).toThrow("more than 500 levels");
+  const read = readData(encode(JSON.parse('{"__proto__":{"a":1}}'))) as object;
+  expect(Object.entries(read)).toEqual([["__proto__", { a: 1 }]]);
 });

@@ -63,7 +63,7 @@ test("every fit value comes back unchanged, also with fields that look like tags
   const sparse = Object.assign([], { 3: 1, name: "a" });
   fc.assert(
     fc.property(values, (value) => {
-      expect(fromText(toText("value", value), true)).toStrictEqual(value);
+      expect(fromText(toText("value", value), "trusted")).toStrictEqual(value);
     }),
     { numRuns: 300, examples: [[[Infinity, -0, NaN, sparse]]] },
   );

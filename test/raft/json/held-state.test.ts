@@ -57,7 +57,7 @@ test("every fit value survives a text, a copy and a snapshot @slow", async () =>
   ];
   const property = fc.asyncProperty(fc.anything({ key, maxDepth: 3, ...kinds }), async (value) => {
     const copies = [
-      fromText(toText("value", value), true),
+      fromText(toText("value", value), "trusted"),
       copyOf("value", value),
       ...(await restored([value])),
     ];
@@ -72,14 +72,14 @@ test("every fit value survives a text, a copy and a snapshot @slow", async () =>
 test("any JSON is a fit command or a SyntaxError", () => {
   const property = fc.property(fc.object({ key, maxDepth: 3 }), (json) => {
     try {
-      toText("command", fromText(JSON.stringify(json)));
+      toText("command", fromText(JSON.stringify(json), "new"));
       return true;
     } catch (error) {
       return error instanceof SyntaxError;
     }
   });
   fc.assert(property);
-  expect(() => fromText("[".repeat(600) + "]".repeat(600))).toThrow(SyntaxError);
+  expect(() => fromText("[".repeat(600) + "]".repeat(600), "new")).toThrow(SyntaxError);
 });
 
 test("a snapshot keeps shared rows across slices, and a long cycle", async () => {

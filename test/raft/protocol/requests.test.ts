@@ -1,7 +1,11 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { MAX_CLIENT_FRAME_BYTES } from "../../../src/raft/protocol/responses.ts";
-import { decodeRequests, encodeRequests } from "../../../src/raft/protocol/requests.ts";
+import {
+  decodeRequests,
+  encodeQuery,
+  encodeRequests,
+} from "../../../src/raft/protocol/requests.ts";
 import type { ClientRequest, RequestBody } from "../../../src/raft/protocol/requests.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
@@ -152,6 +156,25 @@ test("a query is rejected if it is larger than 16 KiB, or if references make it 
   for (const kind of [1, 3]) {
     expectRefusal(() => decodeRequests(rawFrame([{ kind, id: 1, body: tree }])));
   }
+});
+
+test("a query is rejected if it has one of msgpackr's own extensions", () => {
+  const [set, error, record] = [0x73, 0x65, 0x72].map((type) => [0xd4, type, 0x40, 0x90]);
+  for (const bytes of [set, error, record]) {
+    const body = Uint8Array.from(bytes as number[]);
+    expect(() => decodeRequests(rawFrame([{ kind: 1, id: 1, body }]))).toThrow(
+      "malformed extension",
+    );
+  }
+});
+
+test("the client refuses a query that is too deep for a member", () => {
+  const query: unknown = JSON.parse("[".repeat(501) + "]".repeat(501));
+
+  expect(() => encodeQuery(query)).toThrow(
+    expect.objectContaining({ code: "RAFT_INVALID_COMMAND" }),
+  );
+  expectRefusal(() => decodeRequests(rawFrame([{ kind: 1, id: 1, body: encode(query) }])));
 });
 
 /** Returns whether the frame is decoded or rejected with `RAFT_BAD_FRAME`. */

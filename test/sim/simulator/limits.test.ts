@@ -45,12 +45,12 @@ const NOT_SHRUNK = {
 /** The other constants that `LIMIT` finds. They need no shrinking. */
 const OTHERS = {
   "only refuses a single input or answer that is too large, whatever the faults are": `
-    address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN own-release:RELEASE_LENGTH encoded-result:RESULT_BYTES,DEPTH
+    address:HOST_LENGTH channels:MESSAGE_LENGTH commands:ORIGIN own-release:RELEASE_LENGTH encoded-result:RESULT_BYTES
     founding:LISTED_MEMBERS,HEARD,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
     indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES unhandled-rejections:SEARCHED
     log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
-    msgpack-reader:DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
-    responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES definition:VALUE_BYTES values:DEPTH,KEY_LENGTH,VALUE_LENGTH`,
+    msgpack-reader:DEPTH,DATA_DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
+    responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES definition:VALUE_BYTES values:DEPTH,DIGITS,KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
     attempt:CAUSES authorization:DETAILS check:FINDINGS checksum:TABLES,LABEL_LENGTH,DIFFERENCES error-fields:ERROR_LENGTH events:PAST
     jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT machine:LARGE_RESULT logging:REPETITIONS,LINES,SUBJECTS

@@ -11,7 +11,7 @@
 import { anyText, arrayOf, fields, natural, type Accepted } from "../../../raft/codec/rules.ts";
 import type { MachineTable } from "../../protocol/define-machine.ts";
 import { attempt } from "../../protocol/error-fields.ts";
-import { isSame } from "../../protocol/hidden-fields.ts";
+import { bare, isSame, snapshotOf } from "../../protocol/hidden-fields.ts";
 import { dataIn, isPlainObject } from "../../protocol/plain-data.ts";
 import type { SchemaNote } from "../../protocol/releases.ts";
 import { fitOf, inspectRow, type Inspection } from "../../protocol/rows.ts";
@@ -380,7 +380,7 @@ function missedBy(run: (row: never) => unknown, row: object): readonly string[] 
 /** Returns whether a schema declares one of these fields. It then refuses a symbol there. */
 function checksAny(table: MachineTable, data: unknown, paths: readonly Path[]): boolean {
   const symbols = paths.map((path): Field => [path, Symbol("probe")]);
-  return fitOf(table, "", withFields(structuredClone(data), symbols)).problem !== undefined;
+  return fitOf(table, "", withFields(snapshotOf(bare(data)), symbols)).problem !== undefined;
 }
 
 /** Changes `data`, and returns it. */

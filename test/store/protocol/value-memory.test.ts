@@ -1,0 +1,124 @@
+/** A decoded or copied value needs at most 50 times as much memory as its JSON, on each way into a member or a client. */
+
+import * as fc from "fast-check";
+import { expect, test } from "vitest";
+import { encode } from "../../../src/raft/codec/msgpack.ts";
+import { commandFrom } from "../../../src/raft/json/commands.ts";
+import { HeldState } from "../../../src/raft/json/held-state.ts";
+import { copyOf, fromText, toText } from "../../../src/raft/json/values.ts";
+import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-result.ts";
+import { decodeRequests } from "../../../src/raft/protocol/requests.ts";
+import { data, jsonIn } from "../../../src/store/http/shapes.ts";
+import { errorWith } from "../../../src/store/protocol/error-fields.ts";
+import { bare, snapshotOf, withHidden } from "../../../src/store/protocol/hidden-fields.ts";
+import { exactJson, plainCopyOf, plainFrom } from "../../../src/store/protocol/plain-data.ts";
+import { fromStored, toStored, valueToJson } from "../../../src/store/protocol/values.ts";
+import type { PlainValue } from "../../../src/store/protocol/values.ts";
+import { collectGarbage } from "../../support/garbage.ts";
+import { rawFrame } from "../support/request-frame.ts";
+
+const FACTOR = 50;
+
+/** Size in bytes of the JSON of one measurement, and the noise that a measurement can have. */
+const BYTES = 12_000;
+const NOISE = 150_000;
+
+const name = fc.oneof(
+  fc.nat(40).map(String),
+  fc.nat(6000).map(String),
+  fc.constantFrom("a", "", "-1", "1.5", "4294967294", "$bytes", "$Map", "__proto__"),
+);
+const { value: anyValue } = fc.letrec<{ value: unknown }>((tie) => ({
+  value: fc.oneof(
+    { maxDepth: 4 },
+    fc.constantFrom(0, 1.5, "", null, new Uint8Array(1), new Date(0)),
+    fc.array(tie("value"), { maxLength: 3 }),
+    fc.array(fc.tuple(name, tie("value")), { maxLength: 4 }).map(Object.fromEntries),
+  ),
+}));
+
+const nested = (wrap: (part: unknown) => unknown): unknown =>
+  Array.from({ length: 20 }).reduce(wrap, 0);
+
+const EXAMPLES = [
+  { 1000: 1 },
+  { 0: 1, 1000: 1, 2000: 1 },
+  { $bytes: 1, $Map: 1, 1000: 1 },
+  nested((part) => [part]),
+  nested((part) => ({ 4: part })),
+  nested((part) => ({ 9: part })),
+];
+
+async function restored(value: unknown): Promise<unknown> {
+  const state = new HeldState({});
+  await state.restore(new HeldState({ value }).snapshot({}), () => undefined);
+  return state.value;
+}
+
+const WAYS: Record<string, (value: PlainValue) => unknown> = {
+  "a command of a definition": (value) => commandFrom(`put\t${toText("input", value)}`, "new"),
+  "a copy of an answer": (value) => copyOf("answer", value),
+  "a query": (value) => decodeRequests(rawFrame([{ kind: 1, id: 1, body: encode(value) }])),
+  "a result": (value) => decodeResult(encodeResult(value)),
+  "a snapshot": restored,
+  "a stored value": (value) => fromStored(toStored(value)),
+  "a result of a machine": (value) => plainCopyOf(value, Infinity),
+  "a row for its schema": snapshotOf,
+  "a row with its hidden fields": (value) => withHidden("", value, value),
+  "a field of an error": (value) => errorWith("Error", "", { value }),
+  "a line of an import": (value) => plainFrom(valueToJson({ value }), exactJson, 0),
+  "a body of HTTP": (value) => data.read("value", jsonIn(Buffer.from(valueToJson(value))), []),
+  "a row without its hidden fields": bare,
+};
+
+/** Returns the size in bytes of what `make` returns. */
+async function memoryOf(make: () => unknown): Promise<number> {
+  const kept: unknown[] = [];
+  const growths: number[] = [];
+  for (let before = 0; kept.length < 4;) {
+    kept.push(await make());
+    collectGarbage();
+    const { heapUsed } = process.memoryUsage();
+    growths.push(heapUsed - before);
+    before = heapUsed;
+  }
+  // The compiler holds garbage for a moment, so this takes the median of the three real steps.
+  return growths.toSorted((left, right) => left - right)[1] as number;
+}
+
+test("the measurement finds the memory of a copy that is made field by field @slow", async () => {
+  const list = Array.from({ length: 100 }, () => JSON.parse('{"1000":1}') as object);
+
+  expect(await memoryOf(() => structuredClone(list))).toBeGreaterThan(100 * 10_000);
+});
+
+test.each(Object.entries(WAYS))(
+  "%s needs at most 50 times the memory of its JSON @slow",
+  async (way, convert) => {
+    const property = fc.asyncProperty(anyValue, async (value) => {
+      // A snapshot has a longer text than the JSON.
+      const text = valueToJson(value as PlainValue);
+      const bytes =
+        text.length + 1 + (way === "a snapshot" ? 12 * (text.split("[").length - 1) : 0);
+      const list = Array.from({ length: Math.ceil(BYTES / 4 / bytes) }, () => plainFrom(text));
+      const all = () => Promise.all([1, 2, 3, 4].map(async () => await convert(list)));
+
+      expect(await memoryOf(all)).toBeLessThan(FACTOR * 4 * list.length * bytes + NOISE);
+    });
+    const examples = EXAMPLES.map((each): [unknown] => [each]);
+    await fc.assert(property, { numRuns: examples.length + 6, examples, endOnFailure: true });
+  },
+);
+
+test("an array with holes needs no memory for them @slow", async () => {
+  const list = Object.assign([], { 1_000_000: 1 });
+  const ways = [
+    () => copyOf("answer", list),
+    () => fromText(toText("answer", list), "trusted"),
+    () => restored(list),
+  ];
+  const short = Array.from({ length: 200 }, () => Object.assign([], { 1000: 1 }));
+
+  for (const way of [...ways, () => copyOf("answer", short), () => restored(short)])
+    expect(await memoryOf(way)).toBeLessThan(2 * NOISE);
+});
