@@ -118,8 +118,11 @@ export class MistakesApplication implements Application<DirectCall> {
       const { outcome, index = 0, members = [] } = node?.status().verification ?? {};
       const isEqual = members.some(({ id, result }) => id === idOf(slot) && result === "equal");
       after(WATCH_MS, () => watch(slot));
+      // A member saves no snapshot while the members differ.
+      const isUndisputed = () =>
+        nodeAt(slot) === node && node?.status().verification?.outcome === "equal";
       if (outcome === "equal" && isEqual)
-        after(SAVED_WITHIN_MS, () => nodeAt(slot) === node && this.#agreed.set(slot, index));
+        after(SAVED_WITHIN_MS, () => isUndisputed() && this.#agreed.set(slot, index));
     };
     for (let slot = 0; slot < schedule.nodes; slot += 1) after(0, () => watch(slot));
     return this.#replicas.workload(world, this.#send, 0);

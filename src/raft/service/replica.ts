@@ -153,7 +153,7 @@ function replicaOf(node: RaftNode, client: Calls, stop: () => Promise<void>) {
   };
   return {
     node,
-    handler: healthHandler(paths),
+    handler: healthHandler(systemClock, paths),
     close,
     [Symbol.asyncDispose]: close,
   };

@@ -3,7 +3,7 @@
 import type { IncomingMessage, RequestListener, Server, ServerResponse } from "node:http";
 import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
-import { systemClock, type Clock } from "../interfaces/clock.ts";
+import type { Clock } from "../interfaces/clock.ts";
 import { Scope } from "./scope.ts";
 import { handlerOf, type Exchange } from "./exchange.ts";
 import { publicText } from "./logging.ts";
@@ -55,19 +55,19 @@ export function liveness(stoppedWith?: string): Answer {
 }
 
 /** Returns the handler for these `paths`, whose functions must not reject. @internal */
-export function healthHandler(paths: Paths): HealthHandler {
-  const handler = handlerOf((exchange) => respond(systemClock, paths, exchange));
+export function healthHandler(clock: Clock, paths: Paths): HealthHandler {
+  const handler = handlerOf((exchange) => respond(clock, paths, exchange));
   const listen: HealthHandler["listen"] = (port, host) =>
-    limitedServer(handler).listen({ port, host, backlog: BACKLOG });
+    limitedServer(clock, handler).listen({ port, host, backlog: BACKLOG });
   return Object.assign(handler, { listen });
 }
 
 /** Returns a server that limits everything that a client can send. @internal */
-export function limitedServer(handler: RequestListener): Server {
+export function limitedServer(clock: Clock, handler: RequestListener): Server {
   const asking = new WeakSet<Socket>();
   // Every client is a stranger here, so no connection is released.
   const room = new WaitingRoom({
-    clock: systemClock,
+    clock,
     size: connectionLimits().web,
     timeoutMs: CONNECTION_TIMEOUT_MS,
     hasProgressed: (socket) => asking.has(socket),

@@ -5,7 +5,8 @@ import { buffer } from "node:stream/consumers";
 import { isDeepStrictEqual } from "node:util";
 import type { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
-import type { Answer } from "../../raft/util/http-responses.ts";
+import { healthHandler, liveness } from "../../raft/util/http-responses.ts";
+import type { Answer, HealthHandler } from "../../raft/util/http-responses.ts";
 import { pause, Scope } from "../../raft/util/scope.ts";
 import { sharedWork } from "../util/shared-work.ts";
 import type { Note } from "./notes.ts";
@@ -20,6 +21,7 @@ const RETRY_MS = 50;
 interface Supervised {
   readonly note: Note | undefined;
   readonly failure: RaftError | undefined;
+  readonly stoppedWith: string | undefined;
 }
 
 export type Ask = (path: string) => Promise<Answer>;
@@ -34,8 +36,18 @@ export function askingOnce(supervisor: Supervised): Ask {
   };
 }
 
+/** Implements `Embedded.handler`. */
+export function handlerFor(supervisor: Supervised, ask: Ask): HealthHandler {
+  return healthHandler(systemClock, {
+    // A service whose member is just moving to another process must not be restarted.
+    "/healthz": () => liveness(supervisor.stoppedWith),
+    "/readyz": () => ask("/readyz"),
+    "/metrics": sharedMetrics(supervisor),
+  });
+}
+
 /** Returns a function that fetches the member's metrics. An unchanged answer reuses the previous buffer, so slow readers share memory. */
-export function sharedMetrics(supervisor: Supervised): () => Promise<Answer> {
+function sharedMetrics(supervisor: Supervised): () => Promise<Answer> {
   let last: Answer | undefined;
   return sharedWork(systemClock, async () => {
     const answer = await askMember(supervisor, "/metrics");
