@@ -72,6 +72,15 @@ test("a backup that is cut off at any length is refused @slow", async () => {
   }
 });
 
+test("a backup does not write into a file that has the name of its process", async () => {
+  const planted = `${path}.${process.pid}.incomplete`;
+  await writeFile(planted, "of another user");
+
+  await writeBackup(path, sample());
+
+  expect(await readFile(planted, "utf8")).toBe("of another user");
+});
+
 test("a backup with one flipped bit is refused @slow", async () => {
   await writeBackup(path, sample(), { force: false });
   const whole = await readFile(path);
