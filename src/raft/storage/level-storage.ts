@@ -9,8 +9,7 @@ import { keyValueStorage } from "./key-value.ts";
 
 /** The part of an abstract-level database or sublevel that `levelStorage` uses. */
 interface LevelDatabase {
-  /** The parent of a sublevel, and the prefix of its keys in the root database. */
-  readonly parent?: LevelDatabase | null;
+  /** The prefix of a sublevel's keys in the root database. */
   readonly prefix?: string;
   open(): Promise<void>;
   close(): Promise<void>;
@@ -20,6 +19,11 @@ interface LevelDatabase {
     del(key: string, options: object): unknown;
     write(options: object): Promise<void>;
   };
+}
+
+interface RootDatabase extends LevelDatabase {
+  readonly supports?: { readonly permanence?: boolean };
+  readonly location?: unknown;
 }
 
 const ENCODINGS = { keyEncoding: "utf8", valueEncoding: "view" };
@@ -33,8 +37,8 @@ const inUse = new WeakMap<object, Set<string>>();
 /**
  * Returns a storage in an abstract-level database or sublevel, which it opens and closes. Nothing else may write there. Throws `RAFT_INVALID_OPTION`.
  *
- * A write survives a loss of power only if the database obeys the option `sync`. `classic-level` does, and so does `level` in Node.
- * `memory-level` ignores it. See `keyValueStorage` for the differences from `fileStorage`.
+ * It takes `classic-level` and `level` in Node, which sync and lock, and databases that keep nothing, such as `memory-level`. With any other
+ * database, the start fails with `RAFT_INVALID_OPTION`. See `keyValueStorage` for the differences from `fileStorage`.
  *
  * LevelDB silently drops a damaged part of its log, so a member could forget its vote. A file `guard` in its folder therefore counts the
  * writes, and the start fails with `RAFT_CORRUPT` if the database has fewer.
@@ -49,8 +53,8 @@ export function levelStorage(db: LevelDatabase): Storage {
       "levelStorage takes an abstract-level database, such as new Level(folder)",
     );
   const { prefix = "" } = db;
-  let root = db;
-  while (root.parent) root = root.parent;
+  // Sublevels have no `parent` before level 9, but all have `db`.
+  const root = ("prefix" in db && "db" in db ? db.db : db) as RootDatabase;
   const prefixes = inUse.get(root) ?? new Set();
   inUse.set(root, prefixes);
   let guard: FileHandle | undefined;
@@ -61,11 +65,19 @@ export function levelStorage(db: LevelDatabase): Storage {
 
   async function checkGuard(): Promise<void> {
     writes = countIn((await get([WRITES]))[0]);
-    const { location } = root as { location?: unknown };
-    if (typeof location !== "string" || !existsSync(join(location, "CURRENT"))) return;
+    if (root.supports?.permanence === false) return;
+    // A client of a remote LevelDB can know its folder, but has no `compactRange`.
+    const location = "compactRange" in root ? root.location : undefined;
+    if (typeof location !== "string" || !existsSync(join(location, "CURRENT")))
+      throw new RaftError(
+        "RAFT_INVALID_OPTION",
+        "levelStorage cannot tell whether this database syncs its writes and locks its data. Pass a database of level or classic-level, or use keyValueStorage",
+      );
     const path = join(location, `guard${Buffer.from(prefix).toString("hex")}`);
     guard = await open(path, constants.O_RDWR | constants.O_CREAT);
     const acknowledged = countIn(await guard.readFile());
+    if (Number.isNaN(acknowledged))
+      throw new RaftError("RAFT_CORRUPT", `${path} is damaged, or belongs to another storage`);
     if (writes < acknowledged)
       throw new RaftError(
         "RAFT_CORRUPT",
@@ -111,5 +123,5 @@ export function levelStorage(db: LevelDatabase): Storage {
 
 /** A loss of power can leave the guard empty, or filled with zeros. */
 function countIn(bytes: Uint8Array | undefined): number {
-  return Number(Buffer.from(bytes ?? []).toString()) || 0;
+  return Number(String(Buffer.from(bytes ?? [])).replaceAll("\0", ""));
 }
