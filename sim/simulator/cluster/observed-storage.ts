@@ -19,7 +19,7 @@ export interface StorageObserver {
 export function observedStorage(
   storage: Storage,
   { onSwitch, onRead, onFailed, measure }: StorageObserver,
-): Required<Storage> {
+): Required<Omit<Storage, "lastCall">> {
   const staged = new Map<string, Uint8Array[]>();
   const observed = (writing: Promise<void>): Promise<void> =>
     writing.catch((error: unknown) => {

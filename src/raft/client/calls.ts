@@ -3,6 +3,7 @@
  * of commands, queries and answers.
  */
 
+import type { RaftError } from "../errors.ts";
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { encodeQuery, limitSize, MAX_QUERY_BYTES } from "../protocol/requests.ts";
@@ -136,8 +137,8 @@ export class Calls {
     return this.#dispatcher.run(request, accept, options);
   }
 
-  async close(): Promise<void> {
+  async close(reason?: RaftError): Promise<void> {
     this.#closing.abort();
-    await this.#dispatcher.close();
+    await this.#dispatcher.close(reason);
   }
 }

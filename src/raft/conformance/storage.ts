@@ -189,6 +189,22 @@ const LOG_TESTS: Tests<Run> = {
     assert.deepEqual(await run.read(1, 300), inOrder);
   },
 
+  async "the largest write and the largest read succeed"(run) {
+    await run.open();
+    // `keyValueStorage` turns the second write into 140,000 changes with 80 MiB, because it also deletes compacted entries.
+    const [count, last] = [69_500, 70_500];
+    const [small, large] = [Buffer.alloc(1060, EVERY_BYTE), Buffer.alloc(2 ** 23, EVERY_BYTE)];
+    const entries = Array.from({ length: count }, (_, at) =>
+      command(last + 1 + at, 1, at === 0 ? large : small),
+    );
+    await run.write({ entries: commandsFrom(1, last, 1) });
+    await run.switchTo(snapshotAt(last, 1), { compactTo: { term: 1, index: last }, entries });
+    assert.equal((await run.again()).state.lastIndex, last + count);
+    const [first] = await run.storage.readEntries({ from: last + 1, to: last + 1, maxBytes: 1 });
+    assert.ok(first?.kind === "command" && large.equals(first.payload), "a large entry differs");
+    assert.equal((await run.read(last + count - 599, last + count)).length, 600);
+  },
+
   async "integers of more than 32 bits survive a reopen"(run) {
     const [index, term] = [2 ** 40, 2 ** 41 + 1];
     const hardState = { currentTerm: term + 1, votedFor: "a", commitIndex: index, promiseMs: 0 };

@@ -94,6 +94,9 @@ export interface Storage {
    */
   readonly diskUsage?: DiskUsage | undefined;
 
+  /** The method of the user's database that the storage has called last. @internal */
+  readonly lastCall?: string | undefined;
+
   /**
    * Opens or creates the storage, verifies it, and discards staged snapshots. Rejects with `RAFT_WRONG_CLUSTER`,
    * `RAFT_WRONG_NODE`, `RAFT_FORMAT_VERSION`, `RAFT_DATA_IN_USE`, `RAFT_CORRUPT` if a checksum differs

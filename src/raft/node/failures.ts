@@ -1,7 +1,9 @@
-/** Errors of a node that cannot continue, and the watches over its files and its thread pool. */
+/** Errors of a node that cannot continue, and the watches over its storage, its files and its thread pool. */
 
 import { InvariantViolation, type OldCopy } from "../core/assert.ts";
 import { isRaftError, messageOf, RaftError, storageFailure } from "../errors.ts";
+import { systemClock } from "../interfaces/clock.ts";
+import type { Storage } from "../interfaces/storage.ts";
 import { Scope } from "../util/scope.ts";
 import type { Settings } from "./options.ts";
 import { warningEvery } from "../util/logging.ts";
@@ -9,6 +11,46 @@ import { warningEvery } from "../util/logging.ts";
 /** Time in milliseconds between two checks of the files, and between two log lines after their loss. */
 const CHECK_MS = 1000;
 const REMINDER_MS = 60_000;
+
+/** Time in milliseconds after which a call of the storage counts as hanging. */
+export const HANG_MS = 3000;
+
+/** Logs the calls of a storage that hang. It never ends one, because a write could still reach the disk. */
+export class StorageWatch {
+  /** The storage with watched calls. They reject instead of throwing. */
+  readonly storage: Storage;
+  readonly #calls = new Set<{ readonly name: () => string; readonly since: number }>();
+
+  constructor({ storage, clock, logger }: Pick<Settings, "storage" | "clock" | "logger">) {
+    const watch = async (method: string, start: () => unknown): Promise<unknown> => {
+      const inner = () => (storage.lastCall ? ` (in "${storage.lastCall}" of its database)` : "");
+      const call = { name: () => `the storage's call "${method}"${inner()}`, since: clock.now() };
+      const warn = () => logger.warn(`${call.name()} has not ended after ${HANG_MS} ms`);
+      const timer = clock.setTimer(HANG_MS, warn);
+      this.#calls.add(call);
+      try {
+        return await start();
+      } finally {
+        timer.cancel();
+        this.#calls.delete(call);
+      }
+    };
+    const get = (_: Storage, name: keyof Storage): unknown => {
+      const value: unknown = Reflect.get(storage, name);
+      if (typeof value !== "function") return value;
+      if (name === "snapshotBytes" || name === "openScratch") return value.bind(storage);
+      return (...values: unknown[]) => watch(name, () => value.apply(storage, values));
+    };
+    // A simulated clock would jump to these timers.
+    this.storage = clock === systemClock ? new Proxy({} as Storage, { get }) : storage;
+  }
+
+  /** Names the oldest open call, if it began at least `ageMs` ago. */
+  callOlderThan(ageMs: number): string | undefined {
+    const [oldest] = this.#calls;
+    return oldest && systemClock.now() - oldest.since >= ageMs ? oldest.name() : undefined;
+  }
+}
 
 /**
  * Notices that the files of a member were deleted or replaced. Writes to them still succeed, but are gone after a restart. The open files may

@@ -3,7 +3,7 @@
 import { activeConfiguration, membersOf } from "../core/membership.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
-import { damageOf } from "./failures.ts";
+import { damageOf, storageError } from "./failures.ts";
 import { refuseForeignState } from "../parts/founding.ts";
 import { idOf } from "../parts/peer-addresses.ts";
 import type { Settings } from "./options.ts";
@@ -31,12 +31,9 @@ export async function openData({
   addresses,
 }: Settings): Promise<OpenedMember> {
   // If this rejects, do not close the storage: another node may be using it.
-  const opened = await storage.open({
-    clusterId,
-    name,
-    stateMachine: stateMachineName,
-    newStoreId,
-  });
+  const opened = await storage
+    .open({ clusterId, name, stateMachine: stateMachineName, newStoreId })
+    .catch((error: unknown) => Promise.reject(storageError(error)));
   const { durable } = stateMachine;
   if (durable === undefined) return { ...opened, stateIndex: 0, note: undefined };
   let stateIndex: LogIndex | undefined;

@@ -248,6 +248,7 @@ const rules: Rules = {
   clock: hasMethods(...clockMethods),
   logger: hasMethods("info", "warn", "error"),
   onClient: anyFunction,
+  ifEmpty: anything,
   random: anyFunction,
   bounds: anything,
   snapshot: group({

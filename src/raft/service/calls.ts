@@ -41,6 +41,11 @@ const SAVE_MS = 1000;
 /** A watch looks at most once in `minMs`. All watches together rest `rest` times as long as they work, with `ownMs` besides each `select`. */
 const WATCH = { minMs: 10, rest: 4, ownMs: 0.05, maxRestMs: 5000 };
 
+/** Returns the error for the calls of a member that `cause` has stopped. */
+export function stoppedBy(cause: RaftError): RaftError {
+  return rejection("RAFT_STOPPED", `the member has stopped: ${cause.message}`, { cause });
+}
+
 /** The calls for any state machine. */
 export class MemberCalls {
   readonly node: RaftNode;
@@ -80,9 +85,7 @@ export class MemberCalls {
   };
 
   assertRunning(): void {
-    const { failure: cause } = this.node;
-    if (cause !== undefined)
-      throw rejection("RAFT_STOPPED", `the member has stopped: ${cause.message}`, { cause });
+    if (this.node.failure !== undefined) throw stoppedBy(this.node.failure);
   }
 
   /** Repeats a call of the member while it has no leader or no cluster. */

@@ -1,11 +1,12 @@
 /** Chooses the name and the address of an instance with the option `discover`, which has the same options as all others, and the address of a cluster of one. */
 
 import { once } from "node:events";
+import { existsSync } from "node:fs";
 import { readFile, writeFile } from "node:fs/promises";
 import { createServer, type AddressInfo } from "node:net";
 import { join } from "node:path";
 import { hostname, networkInterfaces } from "node:os";
-import { rejection } from "../errors.ts";
+import { rejection, type RaftError } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import { readOnlyFolder } from "../storage/log/file-folder.ts";
 import { LogInspection } from "../storage/log/inspection.ts";
@@ -43,6 +44,19 @@ export async function withIdentity(
 export async function isFromBuild(data: string): Promise<boolean> {
   const stored = await storedIn(data);
   return stored !== undefined && stored.isBlank && !stored.name.startsWith(hostPrefix());
+}
+
+/** Returns the error for a cluster of one whose own storage is empty, if its data folder has a log that may be of the same state machine. */
+export async function refusalToLeave(
+  { data, others }: ServiceSettings,
+  stateMachine: string,
+): Promise<RaftError | undefined> {
+  if (others.length > 0 || !existsSync(join(data, "log"))) return undefined;
+  // A member of another state machine may be running there.
+  const stored = await storedIn(data, { locks: false });
+  if (stored && (stored.isBlank || stored.stateMachine !== stateMachine)) return undefined;
+  const text = `the storage is empty, but ${data} has a log. To keep its data, follow "Move to another storage" in the guide own-storage. To start empty, move that folder away`;
+  return rejection("RAFT_CHANGE_UNSAFE", text);
 }
 
 /**
@@ -119,16 +133,16 @@ function hostPrefix(): string {
 }
 
 /** Reads the name of the member in a folder, and whether it has never agreed to anything. The start reports a damaged log. */
-async function storedIn(data: string): Promise<{ name: string; isBlank: boolean } | undefined> {
+async function storedIn(data: string, { locks = true } = {}) {
   if (!hasData(data)) return undefined;
   const folder = readOnlyFolder(data);
   try {
-    await folder.open();
+    if (locks) await folder.open();
     const log = new LogInspection(folder);
     await log.read();
     const { lastIndex, founding } = log.state;
     const isBlank = lastIndex === 0 && founding === undefined && log.damage.length === 0;
-    return log.header.name === "" ? undefined : { name: log.header.name, isBlank };
+    return log.header.name === "" ? undefined : { ...log.header, isBlank };
   } catch {
     return undefined;
   } finally {

@@ -109,8 +109,6 @@ export function logStart(
   data: string,
 ): void {
   logger.info(`listens on ${address}, data in ${data}`);
-  // The event "stopped" has the same error.
-  member.on("error", () => undefined);
   member.on("role", ({ role, term }) => logger.info(`${role} in term ${term}`));
   member.on("leader", (leader) => {
     if (leader !== undefined && leader.id !== member.id) logger.info(`follows ${leader.id}`);

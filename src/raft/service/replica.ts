@@ -17,16 +17,20 @@ import { MemoryConnection } from "../transport/memory.ts";
 import { TcpTransport } from "../transport/tcp.ts";
 import { anything, throwIfInvalid } from "../util/check-options.ts";
 import { lineLogger } from "../util/logging.ts";
-import { DefinitionCalls, MemberCalls } from "./calls.ts";
+import { pause } from "../util/scope.ts";
+import { DefinitionCalls, MemberCalls, stoppedBy } from "./calls.ts";
 import { handlerOf } from "../util/exchange.ts";
 import { liveness, readiness, respond } from "../util/http-responses.ts";
-import { withIdentity, withOwnAddress } from "./identity.ts";
+import { refusalToLeave, withIdentity, withOwnAddress } from "./identity.ts";
 import { limitOfClose, serviceSettingsOf } from "./options.ts";
 import type { ReplicateOptions, ServiceSettings } from "./options.ts";
 import { guardVersion } from "./version-file.ts";
 import { prepareFolder } from "./prepare-folder.ts";
 
 type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "whileLeading">>;
+
+/** After its limit, `close` gives up a call of the storage that is this old, and looks for one at this interval. In milliseconds. */
+const [STUCK_MS, LOOK_MS] = [500, 20];
 
 /** @internal */
 export async function startReplica(options: Options) {
@@ -67,7 +71,8 @@ export async function startReplica(options: Options) {
       ? withOwnAddress(settings, data)
       : prepareFolder(settings, { name, isIdle }, logger));
     const own = await withIdentity(prepared, settings.data, (named) => (id = named));
-    const parts = { ...served, whileLeading, storage, transport, logger };
+    const ifEmpty = data === undefined ? await refusalToLeave(settings, name) : undefined;
+    const parts = { ...served, whileLeading, storage, transport, logger, ifEmpty };
     node = await RaftNode.start({ ...own, ...parts });
     logStart(node, logger, options.listen ?? own.address, data ?? "its own storage");
     if (data !== undefined) endNote = keepNote(node, settings, logger);
@@ -138,24 +143,35 @@ function linkOf(node: RaftNode, transport: Transport, served: MachineWithClients
 }
 
 function replicaOf(node: RaftNode, client: Calls, stop: () => Promise<void>) {
-  let health = liveness();
   let stopped: Promise<void> | undefined;
-  node.once("stopped", (failure) => {
-    // Only a restart of the process starts the member again.
-    health = liveness(failure?.code);
-    void client.close();
+  let isClosing = false;
+  node.onFailure = (failure) => void client.close(stoppedBy(failure));
+  node.once("stopped", () => void client.close());
+  // Only a restart of the process starts the member again. But it would also drop the last copy of deleted files.
+  const fatal = () => (node.hasLostFiles ? undefined : node.failure);
+  node.on("error", (error) => {
+    if (fatal() && !isClosing && node.listenerCount("error") === 1) throw error;
   });
-  const paths = { "/healthz": () => health, "/readyz": readiness(() => node) };
+  const paths = { "/healthz": () => liveness(fatal()?.code), "/readyz": readiness(() => node) };
   const close = async (options?: Pick<CallOptions, "timeoutMs">): Promise<void> => {
     const limit = limitOfClose(options);
-    await client.close();
-    await Promise.race([stopped ?? node.leave(), limit.ended()]);
-    await node.stop({ signal: limit.signal });
-    limit.dispose();
-    await (stopped ??= stop());
+    isClosing = true;
+    const closed = (async () => {
+      await client.close();
+      await Promise.race([stopped ?? node.leave(), limit.ended()]);
+      await node.stop({ signal: limit.signal });
+      await (stopped ??= stop());
+      return true;
+    })().finally(() => limit.dispose());
+    await Promise.race([closed, limit.ended()]);
+    while (!(await Promise.race([closed, pause(systemClock, LOOK_MS)]))) {
+      const call = node.storageWatch.callOlderThan(STUCK_MS);
+      if (call) return node.logger.warn(`close gives up, and keeps the lock until ${call} ends`);
+    }
   };
   return {
     node,
+    on: (event: "error", listener: (error: RaftError) => void) => void node.on(event, listener),
     handler: handlerOf((exchange) => respond(systemClock, paths, exchange)),
     close,
     [Symbol.asyncDispose]: close,

@@ -2,6 +2,7 @@
 
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
+import type { RaftError } from "../errors.ts";
 import type { ReadArguments } from "../interfaces/results.ts";
 import type {
   AllCommands,
@@ -19,6 +20,8 @@ import type { ReplicateOptions } from "./options.ts";
 export interface Replica<Command, Result> extends AsyncDisposable {
   /** The member itself, with its status and its events. */
   readonly node: Omit<RaftNode, "propose" | "read">;
+  /** Listens for the error that stops the member, like `node.on`. Without a listener, it ends the process, unless the member holds deleted files. */
+  on(this: void, event: "error", listener: (error: RaftError) => void): void;
   /** A request handler for `node:http` that answers `GET /healthz` and `/readyz`. Its method `fetch` takes a `Request`. */
   readonly handler: {
     (request: IncomingMessage, response: ServerResponse): void;
@@ -34,6 +37,7 @@ export interface Replica<Command, Result> extends AsyncDisposable {
   /**
    * Rejects unfinished calls with `RAFT_STOPPED`, hands over the leadership, and stops the member. With `discover`, it first hands over the vote
    * like `RaftNode.leave`. With a definition, it saves a snapshot like `RaftNode.stop`. `timeoutMs` limits these two steps. Can be called more than once.
+   * After `timeoutMs`, it also stops waiting for a call of the storage that has taken 500 ms. The storage then stays locked until that call ends.
    */
   close(this: void, options?: Pick<CallOptions, "timeoutMs">): Promise<void>;
 }
@@ -101,7 +105,8 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
  *
  * Resolves when the member has started, which can be before the cluster has a leader. Rejects with `RAFT_INVALID_OPTION`,
  * `RAFT_DATA_IN_USE`, `RAFT_WRONG_CLUSTER` if the folder does not fit `name` or `peers`, `RAFT_FORMAT_VERSION` if the definition has
- * other fields or commands than the version in force, or like `RaftNode.start`.
+ * other fields or commands than the version in force, `RAFT_CHANGE_UNSAFE` if a cluster of one has an empty `storage` and a log in its
+ * data folder, or like `RaftNode.start`.
  */
 export function replicate<State extends object, Commands, Schemas, Previous = never>(
   options: CheckedDefinition<State, Commands, Previous, Schemas> & ReplicateOptions,

@@ -30,7 +30,8 @@ export interface KeyValueDatabase {
   get(keys: string[]): (Uint8Array | undefined)[] | Promise<(Uint8Array | undefined)[]>;
   /**
    * Sets these keys, and deletes those without a value. It must make all changes or none, and must sync them to the disk before it ends. A key
-   * is a short ASCII text, and a value can be slightly larger than the largest command.
+   * is a short ASCII text. With the default limits, a call has up to 140,000 changes and 80 MiB, and a value has up to 8 MiB and 1 KiB. Retry
+   * a temporary failure in this method.
    */
   write(changes: ReadonlyMap<string, Uint8Array | undefined>): void | Promise<void>;
   /** Releases the data. It is called only if `open` has succeeded. */
@@ -43,7 +44,7 @@ interface Head {
   readonly log: Checkpoint;
   /** The number of chunks of each snapshot. */
   readonly chunks: [id: string, count: number][];
-  /** The compacted entries that are not deleted yet. */
+  /** The compacted and truncated entries that are not deleted yet. */
   readonly garbage: { from: LogIndex; readonly to: LogIndex }[];
 }
 
@@ -63,6 +64,7 @@ export function keyValueStorage(database: KeyValueDatabase): Storage {
 }
 
 class KeyValueStorage implements Storage {
+  lastCall: keyof KeyValueDatabase | undefined;
   readonly #database: KeyValueDatabase;
   readonly #log = new LogState();
   #owner: StorageIdentity | undefined;
@@ -95,9 +97,9 @@ class KeyValueStorage implements Storage {
   write({ truncateFrom, snapshot: meta, entries, compactTo, hardState }: Write): Promise<void> {
     return this.#change(() => {
       const log = this.#log;
-      for (let index = truncateFrom ?? Infinity; index <= log.lastIndex; index += 1)
-        this.#changes.set(entryKey(index), undefined);
       const [from, lastIndex] = [log.compacted.index + 1, log.lastIndex];
+      if (truncateFrom !== undefined && truncateFrom <= lastIndex)
+        this.#garbage.push({ from: truncateFrom, to: lastIndex });
       const snapshot = meta && { meta, number: 0, chunks: 0 };
       log.apply(
         [{ truncateFrom, snapshot, entries: stretchesOf(entries), compactTo, hardState }],
@@ -124,7 +126,7 @@ class KeyValueStorage implements Storage {
       for (let bytes = 0; entries.length < wanted;) {
         const length = Math.min(wanted - entries.length, entries.length + 1, MAX_READ_KEYS);
         const indexes = Array.from({ length }, (_, at) => from + entries.length + at);
-        const values = await this.#database.get(indexes.map(entryKey));
+        const values = await this.#for("get").get(indexes.map(entryKey));
         for (const [at, index] of indexes.entries()) {
           const [entry] = entriesIn(values[at] ?? new Uint8Array(0));
           const isRight = entry?.index === index && entry.term === this.#log.termAt(index);
@@ -164,12 +166,12 @@ class KeyValueStorage implements Storage {
 
   close(): Promise<void> {
     return (this.#closing ??= this.#queue.then(async () => {
-      if (this.#isOpen) await this.#database.close();
+      if (this.#isOpen) await this.#for("close").close();
     }));
   }
 
   async #load(identity: StorageIdentity): Promise<void> {
-    await this.#database.open();
+    await this.#for("open").open();
     this.#isOpen = true;
     const bytes = await this.#readBlock("head");
     if (bytes === undefined) return;
@@ -185,8 +187,14 @@ class KeyValueStorage implements Storage {
     for (const [id] of chunks) if (id !== log.snapshot.meta.id) this.#drop(id);
   }
 
+  /** Returns the database, and notes the method for the log line about a call that hangs. */
+  #for(method: keyof KeyValueDatabase): KeyValueDatabase {
+    this.lastCall = method;
+    return this.#database;
+  }
+
   async #readBlock(key: string): Promise<Uint8Array | undefined> {
-    const [block] = await this.#database.get([key]);
+    const [block] = await this.#for("get").get([key]);
     const body = block ? bodyIn(block) : undefined;
     verify(!block || body !== undefined, `the value of ${key} does not match its checksum`);
     return body;
@@ -214,7 +222,7 @@ class KeyValueStorage implements Storage {
         };
         const changes = this.#changes.set("head", encodeBlock(Buffer.from(JSON.stringify(head))));
         this.#changes = new Map();
-        await this.#database.write(changes);
+        await this.#for("write").write(changes);
       } catch (cause) {
         throw (this.#failure = failureOf(cause));
       }
@@ -223,7 +231,10 @@ class KeyValueStorage implements Storage {
 
   #sweep(count: number): void {
     for (let left = count, [range] = this.#garbage; range && left > 0; left -= 1) {
-      this.#changes.set(entryKey(range.from++), undefined);
+      const index = range.from++;
+      // A new entry may have replaced a truncated one.
+      if (index <= this.#log.compacted.index || index > this.#log.lastIndex)
+        this.#changes.set(entryKey(index), undefined);
       if (range.from > range.to) this.#garbage.shift();
       [range] = this.#garbage;
     }

@@ -21,7 +21,9 @@ import { fixtureOf, NaiveStorage, type Disk } from "./naive-storage.ts";
 import { failedCases } from "./support.ts";
 
 function failuresOf(Implementation: new (disk: Disk) => Storage): Promise<readonly string[]> {
-  return failedCases(storageConformance(() => fixtureOf(Implementation)));
+  // `storage/conformance.test.ts` has the case with the largest sizes, which is slow.
+  const cases = storageConformance(() => fixtureOf(Implementation));
+  return failedCases(cases.filter(({ name }) => !name.includes("largest")));
 }
 
 test("the storage suite accepts a correct storage", async () => {

@@ -23,6 +23,7 @@ const PATIENT = { timeout: PATIENCE_MS };
 async function start(definition: object, options: object) {
   const all = { logger: silentLogger, timeoutMs: PATIENCE_MS, ...definition, ...options };
   const till = await replicate(all as object as typeof v1);
+  till.on("error", () => undefined);
   onTestFinished(() => till.close({ timeoutMs: 1 }));
   return till as Replicated<Till, typeof v1.commands>;
 }

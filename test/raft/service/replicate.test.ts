@@ -2,6 +2,8 @@
 
 import { expect, expectTypeOf, onTestFinished, test } from "vitest";
 import { z } from "zod";
+import { MemberClient, TcpClientLink } from "../../../src/raft/client/index.ts";
+import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import { jsonCommand, MemoryNetwork, memoryStorage, replicate } from "../../../src/raft/index.ts";
 import type { RaftNode, ReplicateOptions } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
@@ -145,15 +147,36 @@ test("a member without a cluster is alive, and its calls say what it waits for",
   expect(await statusOf(counter, "/healthz")).toBe(200);
 });
 
+test("a restart with the option revoked shuts out a token @slow", async () => {
+  const [{ optionsOf, addressOf }, secret] = [await threeMembers(), createSecret()];
+  const options = { ...optionsOf(1), peers: { n1: addressOf(1) }, secret };
+  const statusFor = async (name: string) => {
+    const link = new TcpClientLink({ secret: createToken(secret, name) });
+    const client = MemberClient.connect(addressOf(1), { link });
+    return await client.status().finally(() => client.close());
+  };
+  const before = await start(options);
+  await statusFor("shop").then(() => before.close());
+
+  await start({ ...options, revoked: ["shop"] });
+
+  await expect(statusFor("shop")).rejects.toThrow("revoked");
+  await expect(statusFor("shop-2")).resolves.toBeDefined();
+});
+
 test("a member whose disk fails ends its calls and fails its health check", async () => {
   const storage = memoryStorage();
   const counter = await start({ storage });
   await counter.propose("add", 1);
-  const stopped = new Promise((resolve) => counter.node.once("stopped", resolve));
+  const stopped = new Promise((resolve) => counter.on("error", resolve));
 
   storage.write = () => Promise.reject(new Error("broken disk"));
 
-  await expect(counter.propose("add", 1)).rejects.toMatchObject({ outcome: "unknown" });
+  await expect(counter.propose("add", 1)).rejects.toMatchObject({
+    outcome: "unknown",
+    message: expect.stringContaining("broken disk"),
+    cause: { code: "RAFT_STORAGE_FAILED" },
+  });
   await stopped;
   await expect(counter.propose("add", 1)).rejects.toThrow("broken disk");
   expect(await statusOf(counter, "/healthz")).toBe(503);

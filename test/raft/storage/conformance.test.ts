@@ -11,6 +11,7 @@ import {
   levelStorage,
   MemoryDisk,
   memoryStorage,
+  type KeyValueDatabase,
 } from "../../../src/raft/index.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 
@@ -34,9 +35,9 @@ describe.each<[string, (folder: string) => Omit<StorageFixture, "dispose">]>([
   const cases = storageConformance(async () => ({
     ...fixtureIn(await temporaryFolder()),
     dispose,
-  }));
+  })).map(({ name, run }) => ({ name: name.includes("largest") ? `${name} @slow` : name, run }));
   // oxlint-disable-next-line vitest/expect-expect -- The cases assert by themselves.
-  test.for(cases)("$name", ({ run }, context) => run(context));
+  for (const { name, run } of cases) test(`${name}`, (context) => run(context));
 });
 
 test("the cases that a fixture cannot run are skipped", async () => {
@@ -53,7 +54,7 @@ test("the cases that a fixture cannot run are skipped", async () => {
 });
 
 // `new Level(folder)` opens its files by itself, and would still do that while the fixture removes the folder.
-test("the suite creates no storage that it does not open", async () => {
+test("the suite creates no storage that it does not open @slow", async () => {
   const unopened = new Set<object>();
   const cases = storageConformance(async (disk = new MemoryDisk()) => ({
     create() {
@@ -141,13 +142,48 @@ describe("levelStorage", () => {
     await expect(open(db.sublevel("a/b"))).resolves.toBeDefined();
   });
 
+  test("guards a sublevel without a parent, as level 8 has them", async () => {
+    const db = levelIn(await temporaryFolder());
+    const old = () => Object.defineProperty(db.sublevel("a"), "parent", { value: undefined });
+    await (await open(old())).close();
+
+    await db.clear();
+
+    await expect(open(old())).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  });
+
+  test("refuses an unknown database, unless it keeps nothing", async () => {
+    const unknown = async (permanence: boolean) =>
+      Object.defineProperties(levelIn(await temporaryFolder()), {
+        location: { value: undefined },
+        supports: { value: { permanence } },
+      });
+
+    await expect(open(await unknown(true))).rejects.toMatchObject({
+      code: "RAFT_INVALID_OPTION",
+      message: expect.stringContaining("use keyValueStorage"),
+    });
+    await expect(open(await unknown(false))).resolves.toBeDefined();
+  });
+
+  test("leaves the guard of a file storage in the same folder alone", async () => {
+    const folder = await temporaryFolder();
+    const files = fileStorage(folder, { segmentBytes: 65_536 });
+    await files.open(IDENTITY).then(() => files.close());
+    const guard = await readFile(join(folder, "guard"));
+
+    await expect(open(levelIn(folder))).rejects.toThrow("belongs to another storage");
+
+    expect(await readFile(join(folder, "guard"))).toEqual(guard);
+  });
+
   test("refuses a path instead of a database", () => {
     expect(() => levelStorage("data" as never)).toThrow("abstract-level database");
   });
 });
 
-async function opened(values: Map<string, Uint8Array>) {
-  const storage = keyValueStorage({
+function databaseOn(values: Map<string, Uint8Array>): KeyValueDatabase {
+  return {
     open() {},
     close() {},
     get: (keys) => keys.map((key) => values.get(key)),
@@ -155,7 +191,41 @@ async function opened(values: Map<string, Uint8Array>) {
       changes.forEach((value, key) =>
         value ? values.set(key, Buffer.from(value)) : values.delete(key),
       ),
-  });
+  };
+}
+
+test("the suite reaches the sizes that the guide states @slow", async () => {
+  const database = databaseOn(new Map());
+  const most = { changes: 0, bytes: 0, value: 0, keys: 0 };
+  const measuring: KeyValueDatabase = {
+    ...database,
+    get: (keys) => ((most.keys = Math.max(most.keys, keys.length)), database.get(keys)),
+    write(changes) {
+      const sizes = Array.from(changes.values(), (value) => value?.length ?? 0);
+      most.changes = Math.max(most.changes, changes.size);
+      most.bytes = Math.max(
+        most.bytes,
+        sizes.reduce((sum, size) => sum + size),
+      );
+      for (const size of sizes) most.value = Math.max(most.value, size);
+      return database.write(changes);
+    },
+  };
+  const create = () => keyValueStorage(measuring);
+
+  await storageConformance(async () => ({ create, dispose }))
+    .find(({ name }) => name.includes("largest"))
+    ?.run();
+
+  const guide = await readFile("docs/guides/own-storage.md", "utf8");
+  const inMiB = (bytes: number) => `${Math.floor(bytes / 2 ** 20)} MiB`;
+  const changes = (most.changes - 1).toLocaleString("en");
+  for (const size of [changes, inMiB(most.bytes), inMiB(most.value), most.keys])
+    expect(guide).toContain(`| ${size}`);
+});
+
+async function opened(values: Map<string, Uint8Array>) {
+  const storage = keyValueStorage(databaseOn(values));
   await storage.open(IDENTITY);
   return {
     storage,
@@ -174,6 +244,20 @@ describe("a storage on keys and values", () => {
     await opened(values);
 
     expect([size, [...values.keys()]]).toEqual([501, ["head"]]);
+  });
+
+  test("deletes truncated entries in steps, but not those that have replaced them", async () => {
+    const values = new Map<string, Uint8Array>();
+    const { write } = await opened(values);
+    await write({ entries: commandsFrom(1, 1500, 1) });
+
+    await write({ truncateFrom: 1 });
+    const { size } = values;
+    await write({ entries: commandsFrom(1, 1200, 2) });
+
+    const { storage } = await opened(values);
+    const entries = await storage.readEntries({ from: 1, to: 1200, maxBytes: 2 ** 20 });
+    expect([size, values.size, entries.length]).toEqual([501, 1201, 1200]);
   });
 
   test.each(["head", "entry", "chunk"])("notices a damaged %s", async (kind) => {
