@@ -20,6 +20,7 @@ import type {
   Supervised,
 } from "../interfaces/extension.ts";
 import { format, sizeOf } from "../util/check-options.ts";
+import { privateText } from "../util/logging.ts";
 import { describeThrown, MARK } from "./commands.ts";
 import { MAX_VALUE_BYTES, type AnyDefinition } from "./definition.ts";
 import type { Decision, Exceptions, Machine } from "./machine.ts";
@@ -30,6 +31,8 @@ interface Notice {
   readonly from?: NodeId;
   /** Set while the leader is in doubt. It asks for the exceptions up to this log index. */
   readonly asksAt?: LogIndex | undefined;
+  /** Set while the leader cannot save its state. It then cannot send it for a repair, either. */
+  readonly isUnfit?: true | undefined;
   /** The next version, the members that it waits for, and whether one of them needs an operator. */
   readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
 }
@@ -76,7 +79,7 @@ export class Coordinator implements Supervised, Announcer {
 
   constructor(machine: Machine, { maxVersion = Infinity, acceptFailure }: AnyDefinition) {
     this.#machine = machine;
-    this.#acceptFailure = acceptFailure;
+    this.#acceptFailure = acceptFailure ?? process.env["QUORATE_ACCEPT_FAILURE"];
     this.wanted = Math.min(machine.newest, maxVersion);
   }
 
@@ -116,7 +119,8 @@ export class Coordinator implements Supervised, Announcer {
   /** A member that has shown another outcome may be the only one that knows, so it waits for an operator. */
   get wantsRepair(): boolean {
     const { isOverruled, wasShown } = this.#machine.cause ?? {};
-    return isOverruled === true && wasShown !== true && this.#servingLeader !== undefined;
+    const canBeSent = this.#servingLeader !== undefined && this.#notice.isUnfit !== true;
+    return isOverruled === true && wasShown !== true && canBeSent;
   }
 
   /** No advice restarts a member with another member's code first. That code would also run the commands from before the exception. */
@@ -124,16 +128,21 @@ export class Coordinator implements Supervised, Announcer {
     const { cause, header } = this.#machine;
     if (cause?.isLost === true) return "";
     const [own, last, serving] = [nameOf(this.#host.id), header.leader.id, this.#servingLeader];
-    const repair = `run "quorate repair ${own} --from ${serving}", and after that give ${own} the code of ${serving}`;
+    const before = this.#notice.isUnfit
+      ? `first remove the value that ${serving} cannot save, as its status says. Then `
+      : "";
+    const repair = `${before}run "quorate repair ${own} --from ${serving}", and after that give ${own} the code of ${serving}`;
     const isReplay = cause?.wasShown === true || cause?.isOverruled === true;
-    const back = `Start ${own} with the code that it ran before`;
+    // The same code can fail only in a replay, for example if it uses a constant that is defined after `ready`.
+    const orFixed = cause?.isOverruled === true ? "" : ", or with corrected code";
+    const back = `Start ${own} with the code that it ran before${orFixed}`;
     if (serving !== undefined)
       return cause?.wasShown
         ? `${back}. If only ${serving} is right, ${repair}`
         : `To go on, ${repair}`;
     const first = isReplay
       ? back
-      : `${nameOf(last)} was the leader, and may have acknowledged that command. Start ${nameOf(last)} with the code that it ran then`;
+      : `${nameOf(last)} was the leader, and may have acknowledged that command. Start ${nameOf(last)} with the code that it ran then${orFixed}`;
     if (this.#notice.asksAt !== header.changedAt) return first;
     const [, count] = header.exceptions;
     const loss =
@@ -202,6 +211,7 @@ export class Coordinator implements Supervised, Announcer {
     const notice: Notice = {
       from: this.#host.id,
       asksAt: cause && header.changedAt,
+      isUnfit: this.unfit === undefined ? undefined : true,
       next: nextVersionOf(all, header.version + 1),
     };
     this.#tell(all, notice, cluster.time);
@@ -250,7 +260,7 @@ export class Coordinator implements Supervised, Announcer {
     const roomBytes = this.#host.roomBytes();
     const room =
       roomBytes === undefined ? "" : `, and has room for ${sizeOf(Math.max(0, roomBytes))} more`;
-    return `it saves no snapshot and no backup, because ${this.unfit}. The log grows${room}. Remove the value with a command, or convert it in the upgrade of a new version`;
+    return `it saves no snapshot and no backup, because ${privateText("RAFT_UNSUPPORTED", `${this.unfit}`)}. The log grows${room}. Remove the value with a command, or convert it in the upgrade of a new version`;
   }
 
   #tell(all: readonly Reporter[], notice: Notice, time: number): void {
@@ -344,7 +354,7 @@ function nextVersionOf(all: readonly Reporter[], version: number): Notice["next"
     if (formatVersion === undefined || silentMs > SILENT_MS)
       return `${name} (no response: start or remove it)`;
     if (formatVersion < version) return `${name} (older code, or maxVersion)`;
-    return failedUpgrade === undefined ? [] : `${name} (upgrade has thrown: ${failedUpgrade})`;
+    return failedUpgrade === undefined ? [] : `${name} (upgrade has thrown ${failedUpgrade})`;
   });
   const isStuck = all.some((each) => each.silentMs > SILENT_MS || each.failedUpgrade !== undefined);
   return reasons.length === 0 ? undefined : [version, reasons.join(", "), isStuck];

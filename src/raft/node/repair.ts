@@ -85,6 +85,8 @@ export class Repairs {
     const { supervised } = this.#settings.extension;
     if (this.current !== undefined || state.leader === undefined) return;
     if (state.now < this.#askLeaderAt || supervised?.wantsRepair !== true) return;
+    // A member that has differed before may be the only one with an acknowledged command.
+    if (parts.verifier.differs) return;
     this.#askLeaderAt = state.now + ASK_LEADER_EVERY * state.options.electionTimeoutMs;
     this.#settings.logger.error(`its state is wrong, because ${supervised.doubt}`);
     // The leader may get into doubt itself. This member must then apply the log again, to take part in the decision.
@@ -186,10 +188,13 @@ class Repair {
     const received = this.#isStopped
       ? undefined
       : await snapshots.incoming.lostState.receive(applier.index, this.#sources, this.requests);
+    const hint = this.#settings.extension.supervised
+      ? '. A member sends none while it cannot save its state, which "quorate status" shows'
+      : "";
     try {
       if (received === undefined)
         return await this.#fail(
-          rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state`),
+          rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state${hint}`),
           kept,
         );
       if (!snapshots.incoming.hasRoomToRestore)

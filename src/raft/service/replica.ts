@@ -19,8 +19,7 @@ import { anything, throwIfInvalid } from "../util/check-options.ts";
 import { lineLogger } from "../util/logging.ts";
 import { pause } from "../util/scope.ts";
 import { DefinitionCalls, MemberCalls, stoppedBy } from "./calls.ts";
-import { handlerOf } from "../util/exchange.ts";
-import { liveness, readiness, respond } from "../util/http-responses.ts";
+import { healthHandler, liveness, readiness } from "../util/http-responses.ts";
 import { refusalToLeave, withIdentity, withOwnAddress } from "./identity.ts";
 import { limitOfClose, serviceSettingsOf } from "./options.ts";
 import type { ReplicateOptions, ServiceSettings } from "./options.ts";
@@ -43,9 +42,7 @@ export async function startReplica(options: Options) {
     ),
   } = options;
   let node: RaftNode | undefined;
-  const { acceptFailure = process.env["QUORATE_ACCEPT_FAILURE"] } = options as AnyDefinition;
-  const definition = { ...(options as AnyDefinition), acceptFailure };
-  const defined = options.stateMachine ? undefined : stateMachineOf(definition);
+  const defined = options.stateMachine ? undefined : stateMachineOf(options as AnyDefinition);
   const { stateMachine, whileLeading } = (
     defined ? { stateMachine: defined } : options
   ) as NodeOptions;
@@ -172,7 +169,7 @@ function replicaOf(node: RaftNode, client: Calls, stop: () => Promise<void>) {
   return {
     node,
     on: (event: "error", listener: (error: RaftError) => void) => void node.on(event, listener),
-    handler: handlerOf((exchange) => respond(systemClock, paths, exchange)),
+    handler: healthHandler(paths),
     close,
     [Symbol.asyncDispose]: close,
   };

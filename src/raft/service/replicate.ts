@@ -1,6 +1,5 @@
 /** `replicate`: a member for a state of your own, in one call. */
 
-import type { IncomingMessage, ServerResponse } from "node:http";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { RaftError } from "../errors.ts";
 import type { ReadArguments } from "../interfaces/results.ts";
@@ -14,6 +13,7 @@ import type {
 } from "../json/definition.ts";
 import type { DeepReadonly } from "../json/values.ts";
 import type { NodeOptions, RaftNode } from "../node/node.ts";
+import type { HealthHandler } from "../util/http-responses.ts";
 import type { ReplicateOptions } from "./options.ts";
 
 /** A running member. Its calls work whether it leads or not, and wait for a leader for up to `timeoutMs`. */
@@ -22,11 +22,8 @@ export interface Replica<Command, Result> extends AsyncDisposable {
   readonly node: Omit<RaftNode, "propose" | "read">;
   /** Listens for the error that stops the member, like `node.on`. Without a listener, it ends the process, unless the member holds deleted files. */
   on(this: void, event: "error", listener: (error: RaftError) => void): void;
-  /** A request handler for `node:http` that answers `GET /healthz` and `/readyz`. Its method `fetch` takes a `Request`. */
-  readonly handler: {
-    (request: IncomingMessage, response: ServerResponse): void;
-    readonly fetch: (request: Request) => Promise<Response>;
-  };
+  /** Answers `GET /healthz` and `/readyz`. */
+  readonly handler: HealthHandler;
   /**
    * Replicates a command, and resolves with a copy of its result. The command takes effect at most once, also if it has to be sent again.
    * Rejects like `RaftClient.propose`.

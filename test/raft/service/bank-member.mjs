@@ -1,6 +1,5 @@
 // A process of `banks.ts`: `bank-member.mjs CODE OPTIONS`. CODE names the mistake that this process has.
 
-import { createServer } from "node:http";
 import { Metrics } from "quorate/integrations";
 import { Refusal, replicate } from "quorate/raft";
 
@@ -25,6 +24,10 @@ const v1 = {
     pay: (state, cents) => (state.total += code === "canary" ? cents : cents.value.amount),
     charge: (state) => (state.total += code === "higher fee" ? 2 : 1),
     fail: (state) => state.nothing.here,
+    mail(state, address) {
+      if (code !== "canary") throw new Error(`no mail for ${address}`);
+    },
+    keep: (state, key) => void (state.kept = { [key]: new Tally() }),
     book: ({ ids }, id) => void ids.add(id),
     count: (state) => (state.tally ??= new Tally()).add(),
     forget: (state) => delete state.tally,
@@ -40,7 +43,7 @@ const definition = code.endsWith("upgrade") ? { ...v1, version: 2, previous: v1,
 
 const metrics = new Metrics();
 const bank = await replicate({ ...definition, ...options });
-const server = createServer(bank.handler).listen(0, "127.0.0.1");
+const server = bank.handler.listen(0, "127.0.0.1");
 const requests = {
   propose: bank.propose,
   ready: bank.ready,
@@ -49,16 +52,18 @@ const requests = {
   status: () => bank.node.status(),
   metrics: () => metrics.text(),
   probe: async (path) => (await fetch(`http://127.0.0.1:${server.address().port}${path}`)).status,
+  page: async (path) => (await fetch(`http://127.0.0.1:${server.address().port}${path}`)).text(),
   handOver: (to) => bank.node.transferLeadership(to),
   close: () => bank.close(),
 };
-process.on("message", async ({ number, name, args }) => {
+async function answer({ number, name, args }) {
   try {
     process.send({ number, value: await requests[name](...args) });
   } catch (error) {
     process.send({ number, error: { code: error.code, message: error.message } });
   }
-});
+}
+process.on("message", (request) => void answer(request));
 process.send({ number: 0 });
 
 await bank.ready().catch(() => undefined);
