@@ -66,14 +66,7 @@ export function levelStorage(db: LevelDatabase): Storage {
   async function checkGuard(): Promise<void> {
     writes = countIn((await get([WRITES]))[0]);
     if (root.supports?.permanence === false) return;
-    // A client of a remote LevelDB can know its folder, but has no `compactRange`.
-    const location = "compactRange" in root ? root.location : undefined;
-    if (typeof location !== "string" || !existsSync(join(location, "CURRENT")))
-      throw new RaftError(
-        "RAFT_INVALID_OPTION",
-        "levelStorage cannot tell whether this database syncs its writes and locks its data. Pass a database of level or classic-level, or use keyValueStorage",
-      );
-    const path = join(location, `guard${Buffer.from(prefix).toString("hex")}`);
+    const path = join(folderOf(root), `guard${Buffer.from(prefix).toString("hex")}`);
     guard = await open(path, constants.O_RDWR | constants.O_CREAT);
     const acknowledged = countIn(await guard.readFile());
     if (Number.isNaN(acknowledged))
@@ -119,6 +112,18 @@ export function levelStorage(db: LevelDatabase): Storage {
     },
     close,
   });
+}
+
+/** Returns the folder of a local LevelDB. Throws `RAFT_INVALID_OPTION` for any other database. */
+function folderOf(root: RootDatabase): string {
+  // A client of a remote LevelDB can know its folder, but has no `compactRange`.
+  const location = "compactRange" in root ? root.location : undefined;
+  if (typeof location !== "string" || !existsSync(join(location, "CURRENT")))
+    throw new RaftError(
+      "RAFT_INVALID_OPTION",
+      "levelStorage cannot tell whether this database syncs its writes and locks its data. Pass a database of level or classic-level, or use keyValueStorage",
+    );
+  return location;
 }
 
 /** A loss of power can leave the guard empty, or filled with zeros. */
