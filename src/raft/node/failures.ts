@@ -22,8 +22,8 @@ export class StorageWatch {
   readonly #calls = new Set<{ readonly name: () => string; readonly since: number }>();
 
   constructor({ storage, clock, logger }: Pick<Settings, "storage" | "clock" | "logger">) {
+    const inner = () => (storage.lastCall ? ` (in "${storage.lastCall}" of its database)` : "");
     const watch = async (method: string, start: () => unknown): Promise<unknown> => {
-      const inner = () => (storage.lastCall ? ` (in "${storage.lastCall}" of its database)` : "");
       const call = { name: () => `the storage's call "${method}"${inner()}`, since: clock.now() };
       const warn = () => logger.warn(`${call.name()} has not ended after ${HANG_MS} ms`);
       const timer = clock.setTimer(HANG_MS, warn);

@@ -153,7 +153,8 @@ test("a restart with the option revoked shuts out a token @slow", async () => {
   const statusFor = async (name: string) => {
     const link = new TcpClientLink({ secret: createToken(secret, name) });
     const client = MemberClient.connect(addressOf(1), { link });
-    return await client.status().finally(() => client.close());
+    onTestFinished(() => client.close());
+    return await client.status();
   };
   const before = await start(options);
   await statusFor("shop").then(() => before.close());

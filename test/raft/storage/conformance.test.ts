@@ -36,8 +36,8 @@ describe.each<[string, (folder: string) => Omit<StorageFixture, "dispose">]>([
     ...fixtureIn(await temporaryFolder()),
     dispose,
   })).map(({ name, run }) => ({ name: name.includes("largest") ? `${name} @slow` : name, run }));
-  // oxlint-disable-next-line vitest/expect-expect -- The cases assert by themselves.
-  for (const { name, run } of cases) test(`${name}`, (context) => run(context));
+  // oxlint-disable-next-line vitest/expect-expect, vitest/valid-title -- The cases have names, and assert by themselves.
+  for (const { name, run } of cases) test(name, (context) => run(context));
 });
 
 test("the cases that a fixture cannot run are skipped", async () => {
@@ -100,6 +100,12 @@ function open(db: Parameters<typeof levelStorage>[0]) {
   return storage.open(IDENTITY).then(() => storage);
 }
 
+const unknown = async (permanence: boolean) =>
+  Object.defineProperties(levelIn(await temporaryFolder()), {
+    location: { value: undefined },
+    supports: { value: { permanence } },
+  });
+
 describe("levelStorage", () => {
   test("refuses a sublevel that is in use through another object", async () => {
     const db = levelIn(await temporaryFolder());
@@ -153,12 +159,6 @@ describe("levelStorage", () => {
   });
 
   test("refuses an unknown database, unless it keeps nothing", async () => {
-    const unknown = async (permanence: boolean) =>
-      Object.defineProperties(levelIn(await temporaryFolder()), {
-        location: { value: undefined },
-        supports: { value: { permanence } },
-      });
-
     await expect(open(await unknown(true))).rejects.toMatchObject({
       code: "RAFT_INVALID_OPTION",
       message: expect.stringContaining("use keyValueStorage"),
@@ -194,6 +194,8 @@ function databaseOn(values: Map<string, Uint8Array>): KeyValueDatabase {
   };
 }
 
+const inMiB = (bytes: number) => `${Math.floor(bytes / 2 ** 20)} MiB`;
+
 test("the suite reaches the sizes that the guide states @slow", async () => {
   const database = databaseOn(new Map());
   const most = { changes: 0, bytes: 0, value: 0, keys: 0 };
@@ -218,7 +220,6 @@ test("the suite reaches the sizes that the guide states @slow", async () => {
     ?.run();
 
   const guide = await readFile("docs/guides/own-storage.md", "utf8");
-  const inMiB = (bytes: number) => `${Math.floor(bytes / 2 ** 20)} MiB`;
   const changes = (most.changes - 1).toLocaleString("en");
   for (const size of [changes, inMiB(most.bytes), inMiB(most.value), most.keys])
     expect(guide).toContain(`| ${size}`);
