@@ -46,8 +46,12 @@ export interface Extension<Result = unknown> {
   readonly prepareCommand?: ((payload: Uint8Array) => Uint8Array) | undefined;
   /** Returns whether a payload is the result of `prepareCommand`. Only members may send such a payload. It must not throw. */
   readonly isPrepared?: ((payload: Uint8Array) => boolean) | undefined;
-  /** For a state machine that copies its answers: returns a query that first passes the answer through `check`, which can throw. */
-  readonly checkingAnswer?: (query: unknown, check: (answer: unknown) => unknown) => unknown;
+  /** For a state machine that copies its answers: returns a query for `outer` that first passes the answer through `check`, which can throw. */
+  readonly checkingAnswer?: (
+    outer: { readonly query: unknown },
+    query: unknown,
+    check: (answer: unknown) => unknown,
+  ) => unknown;
   /** Returns how many writes a command contains. Default 1. Only metrics use it. It must not throw, whatever the bytes are. */
   readonly writesIn?: (payload: Uint8Array) => number;
   /**

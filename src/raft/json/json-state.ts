@@ -79,6 +79,7 @@ export function stateMachineOf(
 ): ExtendedMachine<string> & { readonly machine: Machine; version(): number } {
   const machine = new Machine(definition);
   const coordinator = new Coordinator(machine, definition);
+  const query = (asked: unknown): unknown => machine.query(asked);
   return {
     machine,
     name: definition.name,
@@ -89,11 +90,13 @@ export function stateMachineOf(
       prepareCommand: (payload) => machine.prepare(payload),
       isPrepared: isParsed,
       writesIn,
-      checkingAnswer: (asked, check) => () => check(machine.answerTo(asked)),
+      // A user's wrapper of `query` must get the query itself.
+      checkingAnswer: (outer, asked, check) =>
+        outer.query === query ? () => check(machine.answerTo(asked)) : asked,
     },
     version: () => machine.version,
     apply: (entries) => machine.apply(entries),
-    query: (asked) => machine.query(asked),
+    query,
     records: () => machine.records(),
     snapshot: () => machine.snapshot(),
     restore: (chunks) => machine.restore(chunks),

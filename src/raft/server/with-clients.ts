@@ -148,7 +148,9 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     timeline,
     parseQuery(value: unknown) {
       const query = parseQuery === undefined ? value : parseQuery(value);
-      return (checkingAnswer === undefined ? query : checkingAnswer(query, checkAnswer)) as Query;
+      return (
+        checkingAnswer === undefined ? query : checkingAnswer(stateMachine, query, checkAnswer)
+      ) as Query;
     },
     // The result in it was encoded when the session kept it.
     toPlain: packSessionResult,
