@@ -64,6 +64,17 @@ function removeUnused(folders) {
   }
 }
 
+/** Indents the declarations with tabs, like the bundles. Inferred types are deeply nested, so that makes the package smaller. */
+function compactDeclarations() {
+  for (const path of publicDeclarations()) {
+    const text = readFileSync(path, "utf8");
+    writeFileSync(
+      path,
+      text.replaceAll(/^(?: {4})+/gm, ({ length }) => "\t".repeat(length / 4)),
+    );
+  }
+}
+
 /** Runs a script, and ends the build if the script fails. */
 function run(...args) {
   const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
@@ -88,6 +99,7 @@ if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
   rmSync(join("dist", DASHBOARD), { recursive: true, force: true });
   for (const path of assets) cpSync(path, join("dist", path));
   removeUnused(built);
+  compactDeclarations();
   run("scripts/bundle.mjs");
   run("dist/sim/playground/build.js");
   chmodSync(PROGRAM, 0o755);
