@@ -114,8 +114,12 @@ export class RaftError extends Error {
   }
 }
 
-/** Finds the strings and the bytes in a message, as `JSON.stringify` and `inspect` print them. */
-const QUOTED = /(?<!\w)(["'`])(?:\\.|(?!\1).)*\1|<Buffer [^>]*>|(?<=Uint8Array\(\d+\) )\[[^\]]*\]/g;
+/** Find the bytes and the strings in a message, as `inspect` and `JSON.stringify` print them. A required last quote would cost exponential time. */
+const BYTES = /<Buffer [^<>]*>|(?<=Uint8Array\(\d+\) )\[[^[\]]*\]/g;
+const QUOTED = /(?<!\w)(["'`])((?:[^"'`\\\n]+|\\.?|(?!\1).)*)(\1?)/g;
+
+/** Matches a path, an address or a host name. */
+const PLACE = /^(\.{0,2}\/|\w:\\)[^+=]*$|^[^@]*(:\d{1,6}|\.(local|internal|svc|com|net|org|io))$/;
 
 /**
  * Hides all quoted text that could be a secret, a token or a private key, because a wrong call can put those into any option. Each has 32
@@ -124,15 +128,11 @@ const QUOTED = /(?<!\w)(["'`])(?:\\.|(?!\1).)*\1|<Buffer [^>]*>|(?<=Uint8Array\(
  * @internal
  */
 export function withoutCredentials(message: string): string {
-  return message.replace(QUOTED, (found, quote?: string) =>
-    quote === undefined
-      ? "<bytes>"
-      : quote + found.slice(1, -1).replace(/[^\s,]{32,}/g, hidden) + quote,
-  );
-}
-
-function hidden(word: string): string {
-  return /^(\.{0,2}\/|\w:\\)[^+=]*$|^[^@]*:\d{1,6}$/.test(word) ? word : "<a long text>";
+  const hidden = (text: string): string =>
+    text.replace(/[^\s,]{32,}/g, (word) => (PLACE.test(word) ? word : "<a long text>"));
+  return message
+    .replace(BYTES, "<bytes>")
+    .replace(QUOTED, (_, start: string, text: string, end: string) => start + hidden(text) + end);
 }
 
 /** The error with which a snapshot ends if it would change a value. It does not stop the node. @internal */

@@ -106,3 +106,15 @@ test("an error about an option still quotes a long address and a long path", asy
   expect(text).toContain(address);
   expect(text).toContain(path);
 });
+
+test("an error about an option still quotes a long host name that lacks its port", async () => {
+  const peers = "n1=shop-0.shop.default.svc.cluster.local";
+
+  expect(await failureOf(() => raft.replicate({ ...counter, id: "n1", peers }))).toContain(peers);
+});
+
+test("a quote without an end reaches to the end of its line, so that it is read only once", () => {
+  const { message } = new raft.RaftError("RAFT_INVALID_OPTION", `got "\\\\ ${secret}\nand 'more'`);
+
+  expect(message).toBe(`got "\\\\ <a long text>\nand 'more'`);
+});
