@@ -18,7 +18,7 @@ export type EncodedResult = Uint8Array | string;
 /** Maximum size of an encoded value in bytes. Leaves enough room for the rest of the frame. */
 const MAX_RESULT_BYTES: number = MAX_CLIENT_FRAME_BYTES / 2;
 
-const NOT_PLAIN = "it is not plain data";
+export const NOT_PLAIN = "it is not plain data";
 
 export function encodeResult(value: unknown): EncodedResult {
   let bytes: Uint8Array;
@@ -36,10 +36,10 @@ export function encodeResult(value: unknown): EncodedResult {
   return `it has ${bytes.length} bytes; the maximum is ${MAX_RESULT_BYTES}`;
 }
 
-/** Returns an answer. Throws if it is certainly too large to be sent. */
+/** Returns an answer. Throws if it certainly cannot be sent. */
 export function checkAnswer(answer: unknown): unknown {
   const excess = excessOf(answer);
-  if (excess === undefined || excess === NOT_PLAIN) return answer;
+  if (excess === undefined) return answer;
   throw new RangeError(`the answer cannot be sent: ${excess}`);
 }
 
@@ -62,8 +62,8 @@ export function decodeResult(
   return { value: readData(new Uint8Array(encoded)) };
 }
 
-/** Returns why a value cannot be sent, if its depth or its minimum size show that. It stops at the limits, and copies nothing. */
-function excessOf(value: unknown): string | undefined {
+/** Returns why a value cannot be sent, if its form or its minimum size show that. It stops at the limits, and copies nothing. */
+export function excessOf(value: unknown): string | undefined {
   const room = roomAfter(value, MAX_RESULT_BYTES, 0);
   if (room >= 0) return undefined;
   return room === -Infinity
@@ -71,27 +71,25 @@ function excessOf(value: unknown): string | undefined {
     : `it has more than the maximum of ${MAX_RESULT_BYTES} bytes`;
 }
 
-/** Subtracts the minimum size of a value from `room`. Returns `-Infinity` if the value is too deep, as one that contains itself is. */
+/** Subtracts the minimum size of a value from `room`. Returns `-Infinity` if the value is too deep, or would not be decoded. */
 function roomAfter(value: unknown, room: number, depth: number): number {
   if (typeof value === "string") return room - 1 - value.length;
   if (typeof value === "number") return room - (value % 1 !== 0 ? 9 : value > 255 ? 3 : 1);
   if (!isObject(value)) return room - 1;
-  if (ArrayBuffer.isView(value)) return room - 1 - value.byteLength;
+  // msgpackr 2.1.3 writes one byte for each item of a typed array, and leaves the bytes of earlier results in the rest.
+  if (ArrayBuffer.isView(value))
+    return value["length"] === value.byteLength ? room - 1 - value.byteLength : -Infinity;
   if (depth === MAX_DATA_DEPTH) return -Infinity;
   let left = room - 1;
   if (Array.isArray(value))
     for (let at = 0; at < value.length && left >= 0; at += 1)
       left = roomAfter(value[at], left, depth + 1);
   else if (value instanceof Map || value instanceof Set) {
-    for (const [key, item] of value.entries())
-      if (
-        (left = roomAfter(
-          item,
-          value instanceof Map ? roomAfter(key, left, depth + 1) : left,
-          depth + 1,
-        )) < 0
-      )
-        break;
+    for (const [key, item] of value.entries()) {
+      // A key of a `Map` arrives as the name of a field.
+      if (value instanceof Map) left = isObject(key) ? -Infinity : roomAfter(key, left, depth);
+      if ((left = roomAfter(item, left, depth + 1)) < 0) break;
+    }
   } else
     for (const key in value)
       if ((left = roomAfter(value[key], left - 1 - key.length, depth + 1)) < 0) break;

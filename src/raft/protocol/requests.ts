@@ -15,11 +15,12 @@
  */
 
 import { encode } from "../codec/msgpack.ts";
-import { MAX_DATA_DEPTH, readData } from "../codec/msgpack-reader.ts";
+import { readData } from "../codec/msgpack-reader.ts";
 import { ByteReader, ByteWriter } from "../codec/bytes.ts";
 import { messageOf, rejection } from "../errors.ts";
 import { sessionCommandBytes, writeSessionCommand } from "../codec/sessions.ts";
 import type { SessionCommand } from "../codec/sessions.ts";
+import { excessOf, NOT_PLAIN } from "./encoded-result.ts";
 import {
   badFrame,
   MAX_CLIENT_FRAME_BYTES,
@@ -311,9 +312,10 @@ function queryIn(body: Uint8Array): unknown {
 export function encodeQuery(query: unknown): Uint8Array {
   let bytes: Uint8Array;
   try {
-    bytes = encode(query);
     // The member would close the connection, which other calls share.
-    if (bytes.length > MAX_DATA_DEPTH && bytes.length <= MAX_QUERY_BYTES) readData(bytes);
+    if (excessOf(query) === NOT_PLAIN)
+      throw new TypeError("it is too deep, or has a typed array or a Map with an object as a key");
+    bytes = encode(query);
   } catch (cause) {
     const text = `the query is not plain data: ${messageOf(cause)}`;
     throw rejection("RAFT_INVALID_COMMAND", text, { cause });

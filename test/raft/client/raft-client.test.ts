@@ -147,6 +147,8 @@ describe("calls of a RaftClient", () => {
       [() => client.propose(new Uint8Array(2 ** 23 + 1)), "RAFT_TOO_LARGE", "8388609"],
       [() => client.read("x".repeat(2 ** 14)), "RAFT_TOO_LARGE", "the maximum is 16384"],
       [() => client.read(circular), "RAFT_INVALID_COMMAND", "the query is not plain data"],
+      [() => client.read(new Map([[{}, 1]])), "RAFT_INVALID_COMMAND", "not plain data"],
+      [() => client.read(Float64Array.of(1.5)), "RAFT_INVALID_COMMAND", "not plain data"],
       [() => client.read(0, { timeoutMs: 0 }), "RAFT_INVALID_OPTION", "timeoutMs"],
       [() => client.propose(command, { index: 5 } as never), "RAFT_INVALID_OPTION", "index"],
     ];
@@ -206,6 +208,8 @@ describe("results and answers of a state machine with clients", () => {
 
   test.each([
     ["is not plain data", Symbol("no data"), "it is not plain data"],
+    ["has a Float64Array", [Float64Array.of(1.5)], "it is not plain data"],
+    ["has a Map whose key is an object", new Map([[{}, 1]]), "it is not plain data"],
     ["is longer than 8 MiB", "x".repeat(2 ** 23), "it has more than the maximum of 8388608 bytes"],
     ["needs more than 8 MiB", "ä".repeat(2 ** 22), "it has 8388613 bytes; the maximum is 8388608"],
   ])(
