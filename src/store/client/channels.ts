@@ -14,7 +14,7 @@ import {
 import { randomHex } from "../../raft/util/random.ts";
 import { channelName } from "../protocol/broadcasts.ts";
 import { textOf, plainFrom } from "../protocol/plain-data.ts";
-import { orInvalid, type PlainValue } from "../protocol/values.ts";
+import { MAX_VALUE_LENGTH, orInvalid, type PlainValue } from "../protocol/values.ts";
 import type { Broadcaster } from "./broadcasts.ts";
 import type { StoreCalls, Tracing } from "./calls.ts";
 import { Events } from "./events.ts";
@@ -27,6 +27,7 @@ const MAX_MESSAGE_LENGTH = 256 * 1024;
 
 /** Overhead that is added to the length of each waiting message, to account for its promise. */
 const ENTRY_LENGTH = 64;
+const MAX_MESSAGES = MAX_VALUE_LENGTH / ENTRY_LENGTH;
 
 /** Lifetime of the key of a publisher in milliseconds. Subscribers only watch this key and never read it. */
 const TTL_MS = 10_000;
@@ -234,8 +235,12 @@ async function* eventsOf<Data>(
 
 function eventsIn<Data>(lines: unknown): readonly ChannelEvent<Data>[] {
   if (typeof lines !== "string") return [GAP];
+  // Members see only a text, so the subscribers enforce the limits of a publisher.
+  const all = lines.split("\n", MAX_MESSAGES + 1);
+  if (all.length > MAX_MESSAGES || all.some(({ length }) => length > MAX_MESSAGE_LENGTH))
+    return [GAP];
   try {
-    return lines.split("\n").map((line) => ({ type: "message", data: plainFrom(line) as Data }));
+    return all.map((line) => ({ type: "message", data: plainFrom(line) as Data }));
   } catch {
     // Another program has written these lines.
     return [GAP];

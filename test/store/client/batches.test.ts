@@ -2,9 +2,14 @@
 
 import { expect, test } from "vitest";
 import type { Client } from "../../../src/store/client/client.ts";
+import { encode } from "../../../src/raft/codec/msgpack.ts";
+import { pack } from "../../../src/raft/codec/rules.ts";
+import { commandIn } from "../../../src/store/protocol/declarations.ts";
 import {
   encodeCommand,
   encodeJobBatch,
+  commands,
+  type StoreCommand,
   encodeBatch,
 } from "../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
@@ -195,7 +200,28 @@ test("a session has room for any number of batches, one after the other @slow", 
   expect(await valuesOf(setup, "a", "b")).toEqual([1099, 1099]);
 });
 
-test("a batch with an invalid part has no effect", async () => {
+const inGeneralForm = (command: StoreCommand) =>
+  Buffer.concat([Uint8Array.of(0), encode(pack(commandIn(commands), command))]);
+
+const largeJob = (id: string) =>
+  ({ type: "enqueue", queue: "q", id, data: JSON.stringify("x".repeat(14_000)) }) as const;
+
+test("the fullest batch of jobs that a client can send is accepted", async () => {
+  const jobOf = (id: string, data: string) =>
+    encodeCommand({ type: "enqueue", queue: "q", id, data });
+  const ids = Array.from({ length: 256 }, (_, n) => `${1000 + n}`);
+  const data = JSON.stringify("x".repeat(255 - jobOf("1000", '""').length));
+  const jobs = ids.map((id) => jobOf(id, data));
+  expect(Buffer.concat(jobs)).toHaveLength(64 * 1024);
+
+  const entry = { index: 1, term: 1, time: 0, payload: encodeJobBatch(jobs) };
+
+  expect(await new TestStore().machine.apply([entry])).not.toMatchObject([
+    { status: "invalid-command" },
+  ]);
+});
+
+test("a batch with an invalid part, or beyond the limits of a client, has no effect", async () => {
   const { machine } = new TestStore();
   const put = encodeCommand({ type: "put", key: "k", value: 1 });
   const payloads = [
@@ -203,6 +229,9 @@ test("a batch with an invalid part has no effect", async () => {
     encodeBatch([put, Uint8Array.of(2, 0, 0, 0, 0, 0, 0)]),
     encodeBatch(Array.from({ length: 257 }, () => put)),
     encodeJobBatch([put]),
+    inGeneralForm({ type: "job-batch", jobs: ["f", "g", "h", "i", "j"].map(largeJob) }),
+    encodeBatch([put, encodeCommand({ type: "put", key: "l", value: "x".repeat(67_000) })]),
+    encodeCommand({ type: "job-batch", jobs: ["a", "b", "c", "d", "e"].map(largeJob) }),
   ];
 
   const results = await machine.apply(

@@ -136,3 +136,17 @@ test("store rule 181: a subscriber that falls behind gets a gap, and then the ne
 
   expect(await clock.settle(take(events, 2))).toEqual(["gap", "later"]);
 });
+
+test.each([
+  ["too many messages", `${"0\n".repeat(16_384)}0`],
+  ["too long a message", JSON.stringify("x".repeat(MAX_LENGTH))],
+])("a value with %s for a publisher is a gap @slow", async (_, lines) => {
+  await using db = await testCluster();
+  const channel = db.channel("news");
+  const events = await channel.subscribe();
+
+  await db.put("_channel/news/stranger", lines);
+  await channel.publish("later");
+
+  expect(await take(events, 2)).toEqual(["gap", "later"]);
+});

@@ -150,9 +150,9 @@ describe("keys", () => {
   attack("commands of 8 MiB from 100 connections", async (clients) => {
     const json = `[${"{},".repeat(MIB / 3 - 2)}{}]`;
     const ofObjects = transaction(times(7, (n) => ({ type: "put", key: `${n}`, value: { json } })));
-    const batch = { type: "batch", puts: times(7, (n) => largePut(`${n}`, "a")) } as const;
+    const ofTexts = transaction(times(7, (n) => largePut(`${n}`, "a")));
     await clients.flood(10, [plain(ofObjects)]);
-    await clients.flood(100, [plain(batch), plain(batch)]);
+    await clients.flood(100, [plain(ofTexts), plain(ofTexts)]);
   });
 
   attack("a million keys that expire at once", async (clients, member) => {
@@ -356,9 +356,7 @@ describe("jobs", () => {
   attack("jobs that write large values, and the other commands for one job", async (clients) => {
     await clients.sendEach(300, (n) => largePut(`${n}`, "ж"), 8);
     await clients.send({ type: "configure-queue", queue, maxRunning: 1000 });
-    await clients.sendEach(8, (batch) => {
-      return { type: "job-batch", jobs: times(256, (n) => largeJob(256 * batch + n)) };
-    });
+    await clients.sendEach(8, (part) => transaction(times(256, (n) => largeJob(256 * part + n))));
     const worker = { lease: await clients.grant(), request: 1 };
     await claim(clients, worker.lease, worker.request, 1000);
     await clients.sendEach(1000, (n) => ({
