@@ -1,6 +1,8 @@
 /** What one request may cost a member that runs a definition. */
 
 import { expect, test } from "vitest";
+import { z as z4 } from "zod";
+import { z as z3 } from "zod/v3";
 import { jsonCommand, RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import { Notifier, type RaftNode } from "../../../src/raft/index.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
@@ -130,3 +132,17 @@ test("waiting queries count for their objects, and not only for their bytes", as
   expect(await refusedOf(Array.from({ length: 1000 }, () => []))).toBe(true);
   await clock.settle(client.close());
 });
+
+test.each([z4, z3 as unknown as typeof z4])(
+  "the schema that the reference advises copies no record of a list that is too long (%#)",
+  (z) => {
+    let copied = 0;
+    const count = z.number().refine(() => (copied += 1));
+    const list = z.array(z.record(z.string(), count));
+    const carts = z.array(z.unknown()).max(100).pipe(list);
+
+    const { success } = carts.safeParse(Array.from({ length: 101 }, () => ({ 7: 1 })));
+
+    expect({ success, copied }).toEqual({ success: false, copied: 0 });
+  },
+);
