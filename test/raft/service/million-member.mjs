@@ -19,6 +19,7 @@ const bank = await replicate({ ...definition, ...JSON.parse(process.argv[3]), ti
 
 const requests = {
   ready: () => bank.ready(),
+  version: () => bank.version(),
   leads: () => bank.node.isLeader,
   fill: (count) => bank.propose("fill", count),
   close: () => bank.close(),
@@ -37,7 +38,9 @@ process.send({ answer: "started" });
 
 for (let n = 0; ; n += 10) {
   const ids = Array.from({ length: 10 }, (_, at) => `${process.pid}/${n + at}`);
+  const startedAt = performance.now();
   const ends = await Promise.allSettled(ids.map((id) => bank.propose("pay", id)));
-  process.send({ paid: ids.filter((_, at) => ends[at].status === "fulfilled") });
+  const paid = ids.filter((_, at) => ends[at].status === "fulfilled");
+  process.send({ paid, waitedMs: paid.length > 0 ? performance.now() - startedAt : 0 });
   await sleep(20);
 }

@@ -1,4 +1,4 @@
-/** Three processes of `replicate` with a million rows, under load. */
+/** Three processes of `replicate` with a million rows, under load. With `--silent=false`, it prints how long the release holds commands. */
 // @module-tag nightly
 
 import { fork } from "node:child_process";
@@ -10,6 +10,7 @@ import { threeMembers } from "../../store/embed/members.ts";
 test("a million rows go through a release, a kill and a wiped member without a lost write", async () => {
   const { optionsOf, addressOf } = await threeMembers();
   const paid: string[] = [];
+  const waits: number[] = [];
   async function start(n: number, version: number) {
     const { id, peers, data } = optionsOf(n);
     const args = [`${version}`, JSON.stringify({ id, peers, data })];
@@ -17,9 +18,11 @@ test("a million rows go through a release, a kill and a wiped member without a l
     const exited = once(child, "exit");
     const kill = async () => void (child.kill("SIGKILL"), await exited);
     onTestFinished(kill);
-    child.on("message", (message: { paid?: string[]; answer?: unknown }) =>
-      message.paid ? paid.push(...message.paid) : child.emit("answer", message.answer),
-    );
+    child.on("message", (message: { paid?: string[]; waitedMs: number; answer?: unknown }) => {
+      if (message.paid === undefined) return void child.emit("answer", message.answer);
+      paid.push(...message.paid);
+      waits.push(message.waitedMs);
+    });
     await once(child, "answer");
     const ask = async (...request: unknown[]): Promise<unknown> => {
       child.send(request);
@@ -35,10 +38,17 @@ test("a million rows go through a release, a kill and a wiped member without a l
   }
   for (let n = 0; n < 100; n += 1) await members[0]?.ask("fill", 10_000);
 
+  waits.length = 0;
   for (const { n, ask, kill } of members) {
     await ask("close").then(kill);
     await (await restart(n)).ask("ready");
   }
+  for (const { ask } of members) expect(await ask("version")).toBe(2);
+  // The snapshot after the switch holds commands, too.
+  const rounds = waits.length;
+  await expect.poll(() => waits.length, { timeout: 120_000 }).toBeGreaterThan(rounds + 600);
+  const longest = waits.toSorted((a, b) => b - a).slice(0, 10);
+  console.log(`the longest commands of the release took ${longest.map(Math.round).join(", ")} ms`);
   const killed = await leader();
   await killed.kill();
   const wiped = await restart(killed.n);
