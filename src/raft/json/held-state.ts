@@ -523,7 +523,7 @@ class Reader {
     else if (at % 2 === 0) top.key = value;
     else if (kind === "Map") (item as Map<unknown, unknown>).set(top.key, value);
     else {
-      putField(item, top.key as string, value);
+      putField(item, top.key as string, value, at >> 1);
       this.widest = Math.max(this.widest, top.at / 2);
     }
   }

@@ -429,7 +429,7 @@ export class Machine {
     const { value } = this.state;
     for (const name of outline.fields)
       if (!Object.hasOwn(value, name))
-        putField(value, name, copyOf(name, Reflect.get(initial, name)));
+        putField(value, name, copyOf(name, Reflect.get(initial, name)), 0);
     Object.assign(this.header, outline);
     this.onVersion?.(outline);
   }

@@ -198,8 +198,8 @@ function untagged(json: Fields, origin: Origin, depth: number): unknown {
     $bare ? "bare" : $sparse ? "Array" : "Object",
     $sparse ? Number(fields["length"]) : 0,
   );
-  for (const [key, item] of Object.entries(fields))
-    putField(value, isReserved(key) ? key.replace("$", "") : key, part(item));
+  for (const [at, key] of Object.keys(fields).entries())
+    putField(value, isReserved(key) ? key.replace("$", "") : key, part(fields[key]), at);
   return value;
 }
 
@@ -241,13 +241,14 @@ class Converter {
     if (keys === undefined) return this.#items(item, kind);
     if (kind === "Array" && this.#name === "input") this.#refuse("has holes or named fields");
     const fields = this.#isCopy ? emptyOf(kind, kind === "Array" ? Number(item["length"]) : 0) : {};
+    let count = 0;
     for (const key of keys) {
       this.#path.push(key);
       const part = this.convert(isStrict ? fieldOf(item, key, this.#refuse) : item[key]);
-      putField(fields, !this.#isCopy && isReserved(key) ? `$${key}` : key, part);
+      putField(fields, !this.#isCopy && isReserved(key) ? `$${key}` : key, part, count++);
       this.#path.pop();
     }
-    if (kind === "Array") putField(fields, "length", item["length"]);
+    if (kind === "Array") putField(fields, "length", item["length"], count);
     if (this.#isCopy || kind === "Object") return fields;
     return kind === "bare" ? { $bare: fields } : { $sparse: fields };
   }

@@ -224,18 +224,19 @@ const ORDINARY = { writable: true, enumerable: true, configurable: true };
 /**
  * Sets a field of a new object, also one that is named `__proto__`. All code that decodes or copies a value must use it: an assignment, a
  * spread, `Object.fromEntries` and `structuredClone` each need 12 KB for `{ 1000: 1 }`. `JSON.parse` does not have this fault.
+ *
+ * `count` is the number of earlier fields. They pay for a gap, because V8 would otherwise change the form of a dense object at each field.
  */
-export function putField(item: object, key: string, value: unknown): void {
-  if (key.charCodeAt(0) <= 57) prepareGap(item, Number(key));
+export function putField(item: object, key: string, value: unknown, count: number): void {
+  if (key.charCodeAt(0) <= 57 && Number(key) > 4 + 16 * count) prepareGap(item, Number(key));
   if (key !== "__proto__") (item as Record<string, unknown>)[key] = value;
   else Object.defineProperty(item, key, { value, ...ORDINARY });
 }
 
 /** Makes V8 use a hash table for the numbers of an object, until they are dense. */
 function prepareGap(item: object, index: number): void {
-  if (!(index > 4 && index < FAR_INDEX) || index - 1 in item || FAR_INDEX in item) return;
-  if (!Array.isArray(item) && Reflect.set(item, FAR_INDEX, 0))
-    Reflect.deleteProperty(item, FAR_INDEX);
+  if (index >= FAR_INDEX || FAR_INDEX in item || Array.isArray(item)) return;
+  if (Reflect.set(item, FAR_INDEX, 0)) Reflect.deleteProperty(item, FAR_INDEX);
 }
 
 /** Like `Object.fromEntries`, with `putField`. */
@@ -243,7 +244,7 @@ export function objectFrom(
   entries: readonly (readonly [string, unknown])[],
 ): Record<string, unknown> {
   const item = {};
-  for (const [key, value] of entries) putField(item, key, value);
+  entries.forEach(([key, value], at) => putField(item, key, value, at));
   return item;
 }
 

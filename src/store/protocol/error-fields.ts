@@ -57,7 +57,7 @@ export function errorWith(name: string, message: string, fields: object, frames 
   error.stack = `${name}: ${message}${frames}`;
   // A refusal always has `fields`, even if they were too large.
   if (Reflect.get(fields, "isRefusal") === true) Object.assign(error, { fields: {} });
-  for (const [key, part] of Object.entries(fields)) putField(error, key, revived(part));
+  Object.entries(fields).forEach(([key, part], at) => putField(error, key, revived(part), at));
   return error;
 }
 

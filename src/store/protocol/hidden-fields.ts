@@ -107,7 +107,7 @@ export function withHidden(
   if (!Array.isArray(input) && !Array.isArray(output)) {
     const hidden = input[HIDDEN]?.(isCopy ? undefined : prefix, input) ?? [];
     const missing = hidden.filter(([name]) => fieldOf(output, name) === undefined);
-    for (const [name, value] of missing) putField(copy, name, value);
+    missing.forEach(([name, value], at) => putField(copy, name, value, at));
     return copy;
   }
   const moved = Object.values(input).filter(

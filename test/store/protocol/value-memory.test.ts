@@ -44,6 +44,7 @@ const EXAMPLES = [
   { 1000: 1 },
   { 0: 1, 1000: 1, 2000: 1 },
   { $bytes: 1, $Map: 1, 1000: 1 },
+  { 4: 1, 20: 1, 36: 1, 52: 1 },
   nested((part) => [part]),
   nested((part) => ({ 4: part })),
   nested((part) => ({ 9: part })),
@@ -107,6 +108,31 @@ test.each(Object.entries(WAYS))(
     });
     const examples = EXAMPLES.map((each): [unknown] => [each]);
     await fc.assert(property, { numRuns: examples.length + 6, examples, endOnFailure: true });
+  },
+);
+
+/** Returns the shortest of five times in milliseconds. */
+async function timeOf(work: () => unknown): Promise<number> {
+  let shortest = Infinity;
+  for (let round = 0; round < 5; round += 1) {
+    const start = performance.now();
+    await work();
+    shortest = Math.min(shortest, performance.now() - start);
+  }
+  return shortest;
+}
+
+const withEvenNames = (prefix: string): PlainValue =>
+  Object.fromEntries(Array.from({ length: 1500 }, (_, at) => [`${prefix}${2 * at}`, 1]));
+
+test.each(Object.entries(WAYS))(
+  "%s takes no quadratic time if every second number is a name @slow",
+  async (_, convert) => {
+    const [numbered, named] = [withEvenNames(""), withEvenNames("a")];
+
+    const usualMs = await timeOf(() => convert(named));
+
+    expect(await timeOf(() => convert(numbered))).toBeLessThan(5 * usualMs + 10);
   },
 );
 
