@@ -2,10 +2,10 @@
 
 import { once } from "node:events";
 import { createServer } from "node:http";
-import type { AddressInfo } from "node:net";
+import { Socket, type AddressInfo } from "node:net";
 import { Duplex, PassThrough } from "node:stream";
 import { createRequire } from "node:module";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { transportConformance } from "../../../src/raft/conformance/transport.ts";
 import type { TransportFixture } from "../../../src/raft/conformance/transport.ts";
@@ -15,7 +15,7 @@ import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { Node } from "../../../src/raft/conformance/transport-world.ts";
 import type { Dial, Listen } from "../../../src/raft/index.ts";
 import { streamTransport, TcpTransport } from "../../../src/raft/transport/tcp.ts";
-import { dial as dialOnce } from "../../../src/raft/transport/dial.ts";
+import { adopt, dial as dialOnce } from "../../../src/raft/transport/dial.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { Security, type Credentials } from "../../../src/raft/transport/authentication.ts";
 import type { Transport } from "../../../src/raft/interfaces/transport.ts";
@@ -214,6 +214,30 @@ test.each<[string, Dial, string]>([
     code: "RAFT_CONNECTION_LOST",
     message: expect.stringContaining(reason),
   });
+});
+
+test("a socket that is given as a stream sends small writes at once, and notices a vanished peer", () => {
+  const socket = new Socket();
+  const [noDelay, keepAlive] = [vi.spyOn(socket, "setNoDelay"), vi.spyOn(socket, "setKeepAlive")];
+
+  adopt(socket).destroy();
+
+  expect(noDelay).toHaveBeenCalledWith(true);
+  expect(keepAlive).toHaveBeenCalledWith(true, 30_000);
+});
+
+test("a stream of a user is paused while nobody reads, and gets no write while it is busy", async () => {
+  const written: number[] = [];
+  const given = new Duplex({ read() {}, write: (chunk: Buffer) => written.push(chunk.length) });
+  const stream = adopt(given);
+
+  stream.write(Buffer.alloc(2 ** 20));
+  for (let count = 0; count < 16; count += 1) given.push(Buffer.alloc(2 ** 16));
+  await once(given, "pause");
+
+  expect([written, given.writableLength]).toEqual([[2 ** 16], 2 ** 16]);
+  expect(stream.readableLength).toBe(2 ** 16);
+  stream.destroy();
 });
 
 test("the WebSocket example disconnects a stranger whose message has more than 64 KiB", async () => {

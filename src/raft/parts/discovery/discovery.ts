@@ -23,6 +23,7 @@ import type {
 } from "../../interfaces/transport.ts";
 import { familyOf } from "../../util/address.ts";
 import { hostAndPort, throwIfInvalid } from "../../util/check-options.ts";
+import { privateText } from "../../util/logging.ts";
 import { abortable, Scope, withUnknownOutcome } from "../../util/scope.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
 import { inChunks } from "../../interfaces/storage.ts";
@@ -386,7 +387,9 @@ export class Discovery implements Part {
     this.#isSearching = true;
     this.#searchedAt = clock.now();
     const answers = await this.#ask().catch((error: unknown): readonly Answer[] => [
-      messageOf(error),
+      typeof this.#discover === "function"
+        ? privateText("RAFT_NOT_ADMITTED", messageOf(error))
+        : messageOf(error),
     ]);
     this.#isSearching = false;
     if (this.#running.hasEnded) return;

@@ -9,7 +9,9 @@ import type { ClientLink, PeerMessage } from "../../../../src/raft/interfaces/tr
 import { ServedConnection } from "../../../../src/raft/server/served-connection.ts";
 import { ClientServer } from "../../../../src/raft/server/server.ts";
 import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
-import type { JournalNode } from "../../../support/cluster.ts";
+import { createSecret, streamTransport } from "../../../../src/raft/index.ts";
+import { publicText } from "../../../../src/raft/util/logging.ts";
+import type { JournalNode, JournalOptions } from "../../../support/cluster.ts";
 import { Journal } from "../../../support/journal.ts";
 import {
   close,
@@ -117,6 +119,32 @@ describe("rule 130: founding", () => {
 
     expect(reason).toMatch(/^b:1 does not answer.*c:1 does not answer.*quorate found/);
     expect(cluster.node("a").status().waitingFor).toBe(reason);
+  });
+
+  test.each<[string, JournalOptions]>([
+    ["discover", { discover: () => Promise.reject(new Error("no registry at ann:password")) }],
+    ["a result of discover", { discover: () => ["ann:password"] }],
+    [
+      "dial",
+      {
+        discover: ["127.0.0.2:1"],
+        transport: streamTransport({
+          secret: createSecret(),
+          dial: () => Promise.reject(new Error("no proxy at ann:password")),
+          listen: () => () => undefined,
+        }),
+      },
+    ],
+  ])("the text of an error of %s is only for callers with credentials", async (_, options) => {
+    await prepare("");
+    await start("a", options);
+    await cluster.clock.advance(5_000);
+
+    const { waitingFor = "" } = cluster.node("a").status();
+
+    expect(waitingFor).toContain("ann:password");
+    expect(publicText(waitingFor)).toMatch(/see its log.*quorate found/);
+    expect(publicText(waitingFor)).not.toContain("password");
   });
 
   test("a new instance says that the cluster has no leader, and that the others must keep running", async () => {
