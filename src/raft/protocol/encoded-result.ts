@@ -3,6 +3,7 @@
  * machine returns them, because they may be a part of its state, which later commands change.
  */
 
+import { isDate } from "node:util/types";
 import { MAX_DATA_DEPTH, readData } from "../codec/msgpack-reader.ts";
 import { detached, encode, malformed } from "../codec/msgpack.ts";
 import { isStackOverflow } from "../errors.ts";
@@ -90,8 +91,14 @@ function roomAfter(value: unknown, room: number, depth: number): number {
       if (value instanceof Map) left = isObject(key) ? -Infinity : roomAfter(key, left, depth);
       if ((left = roomAfter(item, left, depth + 1)) < 0) break;
     }
-  } else
+  } else {
+    // msgpackr uses the method `toJSON` of a class.
+    const hasJson = value.constructor !== Object && !isDate(value);
+    const json: unknown =
+      hasJson && typeof value["toJSON"] === "function" ? value["toJSON"]() : value;
+    if (json !== value) return roomAfter(json, room, depth + 1);
     for (const key in value)
       if ((left = roomAfter(value[key], left - 1 - key.length, depth + 1)) < 0) break;
+  }
   return left;
 }

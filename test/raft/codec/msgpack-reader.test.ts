@@ -2,6 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
+import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-result.ts";
 import { isVerdict } from "../../../src/raft/errors.ts";
 import {
   MAX_DATA_DEPTH,
@@ -94,6 +95,17 @@ test("the reader of queries and results returns the same as msgpackr for all tha
     expect(readData(encode([given]))).toEqual(decode(encode([given])));
   });
   fc.assert(property, { numRuns: 300 });
+});
+
+test("a result with a method toJSON is measured in the form in which it is sent", () => {
+  class Row {
+    readonly table = { rows: [this] };
+    json: unknown = "row";
+    toJSON = () => this.json;
+  }
+
+  expect(decodeResult(encodeResult([new Row()]))).toEqual({ value: ["row"] });
+  expect(encodeResult(Object.assign(new Row(), { json: nested(501) }))).toMatch("not plain");
 });
 
 test("the reader of queries and results has an exact depth, and keeps a field __proto__", () => {
