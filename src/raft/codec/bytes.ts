@@ -170,6 +170,11 @@ export class ByteReader {
     return this.#bytes[this.#at];
   }
 
+  /** Returns a later byte without consuming it, or -1 after the end. */
+  peek(offset: number): number {
+    return this.#bytes[this.#at + offset] ?? -1;
+  }
+
   byte(): number {
     return this.#bytes[this.#take(1)] ?? 0;
   }

@@ -97,6 +97,14 @@ test("the reader of queries and results returns the same as msgpackr for all tha
   fc.assert(property, { numRuns: 300 });
 });
 
+test("the reader tells apart names that begin alike, also if it has seen one of them before", () => {
+  const names = ["", "ab", "abc", "abd", "abé", "abcd", "a".repeat(31), "a".repeat(32)];
+  const list = [...names, ...names.toReversed()].map((name) => ({ [name]: 1 }));
+
+  expect(readData(encode(list))).toEqual(list);
+  expect(() => readData(encode({ abcd: 1 }).subarray(0, 5))).toThrow("truncated");
+});
+
 test("a result with a method toJSON is measured in the form in which it is sent", () => {
   class Row {
     readonly table = { rows: [this] };
