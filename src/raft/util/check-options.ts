@@ -250,9 +250,12 @@ export function objectFrom(
 
 /** Like `{ ...item }`, with `putField`. `first` is the name of the first field, which is a number if any name is. */
 export function shallowCopy(item: object, first = "none"): Record<string, unknown> {
-  return first.charCodeAt(0) <= 57
-    ? Object.assign(objectFrom(Object.entries(item)), item)
-    : { ...item };
+  if (first.charCodeAt(0) > 57) return { ...item };
+  const copy = {};
+  Object.keys(item).forEach((key, at) => putField(copy, key, Reflect.get(item, key), at));
+  for (const key of Object.getOwnPropertySymbols(item))
+    Reflect.set(copy, key, Reflect.get(item, key));
+  return copy;
 }
 
 /** Returns an array to be filled with `length` items. `[]` would reserve room for 17 at its first item. */

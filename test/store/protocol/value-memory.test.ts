@@ -10,7 +10,12 @@ import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-r
 import { decodeRequests } from "../../../src/raft/protocol/requests.ts";
 import { data, jsonIn } from "../../../src/store/http/shapes.ts";
 import { errorWith } from "../../../src/store/protocol/error-fields.ts";
-import { bare, snapshotOf, withHidden } from "../../../src/store/protocol/hidden-fields.ts";
+import {
+  bare,
+  Comparison,
+  snapshotOf,
+  withHidden,
+} from "../../../src/store/protocol/hidden-fields.ts";
 import { exactJson, plainCopyOf, plainFrom } from "../../../src/store/protocol/plain-data.ts";
 import { fromStored, toStored, valueToJson } from "../../../src/store/protocol/values.ts";
 import type { PlainValue } from "../../../src/store/protocol/values.ts";
@@ -135,6 +140,12 @@ test.each(Object.entries(WAYS))(
     expect(await timeOf(() => convert(numbered))).toBeLessThan(5 * usualMs + 10);
   },
 );
+
+test("the copy of a row with numbers as names keeps its hidden fields", () => {
+  const { marked } = new Comparison("", { 1000: 1, newer: 2 }, { 1000: 1 });
+
+  expect(withHidden("", snapshotOf(marked), { 1000: 3 })).toEqual({ 1000: 3, newer: 2 });
+});
 
 test("an array with holes needs no memory for them @slow", async () => {
   const list = Object.assign([], { 1_000_000: 1 });
