@@ -128,11 +128,13 @@ const PLACE = /^(\.{0,2}\/|\w:\\)[^+=]*$|^[^@]*(:\d{1,6}|\.(local|internal|svc|c
  * @internal
  */
 export function withoutCredentials(message: string): string {
-  const hidden = (text: string): string =>
-    text.replace(/[^\s,]{32,}/g, (word) => (PLACE.test(word) ? word : "<a long text>"));
   return message
     .replace(BYTES, "<bytes>")
     .replace(QUOTED, (_, start: string, text: string, end: string) => start + hidden(text) + end);
+}
+
+function hidden(text: string): string {
+  return text.replace(/[^\s,]{32,}/g, (word) => (PLACE.test(word) ? word : "<a long text>"));
 }
 
 /** The error with which a snapshot ends if it would change a value. It does not stop the node. @internal */

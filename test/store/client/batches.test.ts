@@ -206,9 +206,10 @@ const inGeneralForm = (command: StoreCommand) =>
 const largeJob = (id: string) =>
   ({ type: "enqueue", queue: "q", id, data: JSON.stringify("x".repeat(14_000)) }) as const;
 
+const jobOf = (id: string, data: string) =>
+  encodeCommand({ type: "enqueue", queue: "q", id, data });
+
 test("the fullest batch of jobs that a client can send is accepted", async () => {
-  const jobOf = (id: string, data: string) =>
-    encodeCommand({ type: "enqueue", queue: "q", id, data });
   const ids = Array.from({ length: 256 }, (_, n) => `${1000 + n}`);
   const data = JSON.stringify("x".repeat(255 - jobOf("1000", '""').length));
   const jobs = ids.map((id) => jobOf(id, data));
