@@ -11,7 +11,7 @@ import type { Schedule } from "../schedule/schedule.ts";
 /** Runs a schedule with the trivial state machine if its profile is `raft` or `platform`, with a definition for `definitions` and `mistakes`, and otherwise with the key-value store. */
 export function runProfile(schedule: Schedule, hooks: SimulationHooks = {}): Promise<Outcome> {
   if (schedule.profile === "definitions")
-    return runApplication(new DefinitionsApplication(), schedule, hooks);
+    return runApplication(new DefinitionsApplication(schedule), schedule, hooks);
   if (schedule.profile === "mistakes")
     return runApplication(new MistakesApplication(), schedule, hooks);
   return schedule.profile === "raft" || schedule.profile === "platform"

@@ -1,14 +1,16 @@
 /**
- * The profile `definitions`: the machine and the calls of `replicate`, with sessions and batches, during a release. Some commands throw on all
- * members, and some only on a member with broken code.
- *
- * The state lists all commands, and each answer is the whole list. So the answers alone show whether the members have one history.
+ * The profile `definitions`: the real calls of `replicate`, for a program that the seed draws. Each result, read, watch, snapshot and restored
+ * state is compared with `ProgramModel`. In some seeds the program has a release, the members change, or one member has broken code.
  */
 
+import { isDeepStrictEqual } from "node:util";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
+import { jsonCommand } from "../../../src/raft/json/commands.ts";
 import type { AnyDefinition, AnyRun } from "../../../src/raft/json/definition.ts";
+import { Machine } from "../../../src/raft/json/machine.ts";
+import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import type {
   Application,
   ApplicationMember,
@@ -17,47 +19,52 @@ import type {
   WorkloadWorld,
 } from "../cluster/application.ts";
 import { codeFor } from "../cluster/rollout.ts";
+import { KIND } from "../engine/scheduler.ts";
 import type { ApplicationChecks } from "../safety/application-checks.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Action } from "../schedule/action.ts";
 import { withRollout } from "../schedule/deployment.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
-import type { Schedule } from "../schedule/schedule.ts";
+import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
+import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
+import { describeValue, differenceOf, isObject } from "../util/values.ts";
+import { withoutSessions } from "./noted-machine.ts";
+import { describeRefusal, FAILED, ProgramModel } from "./program-model.ts";
+import {
+  BAD_UPGRADE,
+  copyable,
+  countOf,
+  describeState,
+  EXPIRY,
+  partsOf,
+  Program,
+  read,
+} from "./program.ts";
+import { SCHEMA, write, type Input, type Name } from "./program.ts";
 import { NAME, Replicas, type Replica } from "./replicas.ts";
-import { isPlanned, type DirectCall, type Send } from "./workload.ts";
+import type { DirectCall, Send } from "./workload.ts";
 
-/** A command as its function has seen it. */
-type Row = readonly [id: number, index: number, version: number];
-
-interface State {
-  /** Values that a snapshot encodes in ways of their own. In some seeds, they fill its first slice. */
-  readonly padding: readonly unknown[];
-  readonly rows: Row[];
-  /** A second path to `rows`, through which commands write. A snapshot must keep the two one object. */
-  paths?: Map<string, Row[]>;
-}
-
-/** The names of the commands, each with the versions that have it. */
-const COMMANDS = { kept: [1, 2], removed: [1], added: [2] };
-const CALLS = ["kept", "kept", "kept", "removed", "added"] as const;
-/** The ids of the rows that `upgrade` and the broken code add. */
-const [UPGRADED, BROKEN] = [-1, -2];
-/** The message with which some attempts of `upgrade` throw, after they have changed the state. */
-const BAD_UPGRADE = "a bug of upgrade";
-/** The member that has broken code in half of the seeds, until a crash at this time. It is too early for a majority to go on without the others. */
+/** The member that has broken code, until a crash at this time. It is too early for a majority to go on without the others. */
 const [BROKEN_SLOT, MENDED_AT_MS] = [1, 5000];
+/** The digest of a state that broken code has changed. */
+const BROKEN = "broken";
 /** Time in milliseconds that each step of a snapshot, a comparison or a batch takes in a seed with slices. */
 const STEP_MS = 10;
+/** The codes with which faults can end any call. */
+const FAULT_CODES = /^RAFT_(TIMEOUT|ABORTED|STOPPED|OVERLOADED|NO_SPACE)$/;
 
 export function generateForDefinitions(seed: number, options: GenerateOptions): Schedule {
-  const {
-    nodes = new Rng(seed, "generate definitions").pick([1, 2, 3, 3, 3, 3, 5]),
-    operationsPerSecond = 20,
-  } = options;
+  const [rng, { features }] = [new Rng(seed, "generate definitions"), new Program(seed)];
+  const changesMembers = features.has("members") && rng.chance(500_000);
+  const size = changesMembers ? undefined : rng.pick([1, 2, 3, 3, 3, 3, 5]);
+  const { nodes = size, operationsPerSecond = 20 } = options;
   const durationMs = Math.max(options.durationMs ?? 0, MENDED_AT_MS + 1000);
-  const drawn = generateWith(seed, "default", { nodes, operationsPerSecond, durationMs });
+  const profile = changesMembers ? "members" : "default";
+  const plain = generateWith(seed, profile, { nodes, operationsPerSecond, durationMs });
+  const small = features.has("small limits") ? withSmallLimits(withQuotas(plain), "gentle") : plain;
+  const drawn = { ...small, programSeed: seed };
   // The checks describe a single cluster.
   const faults = drawn.faults.filter(({ action }) => action.type !== "new-cluster");
   let lastId = Math.max(0, ...drawn.faults.map(({ id }) => id));
@@ -67,37 +74,64 @@ export function generateForDefinitions(seed: number, options: GenerateOptions): 
     add(MENDED_AT_MS, { type: "crash", target: BROKEN_SLOT, downMs: 20 });
     if (breaksAtMs(drawn) > 0) add(breaksAtMs(drawn) - 100, { type: "transfer", to: BROKEN_SLOT });
   }
-  return withRollout({
-    ...drawn,
-    profile: "definitions",
-    // The limits of the liveness phase count election timeouts, and a leader waits 10 seconds for a silent member.
-    raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },
-    faults,
-  });
+  // The limits of the liveness phase count election timeouts, and a leader waits 10 seconds for a silent member.
+  const electionTimeoutMs = Math.max(500, drawn.raft.electionTimeoutMs ?? 0);
+  const raft = { ...drawn.raft, electionTimeoutMs };
+  const schedule: Schedule = { ...drawn, profile: "definitions", raft, faults };
+  const rollsBack = features.has("rollback") && !changesMembers;
+  return features.has("release") ? withRollout(schedule, rollsBack) : schedule;
+}
+
+/** What one process has seen. */
+interface Seen {
+  /** Number of commands up to its last acknowledged one. */
+  own: number;
+  /** The root of its last read, and the number of commands in it. A selector remembers its result in this way. */
+  root?: readonly [object, number];
+  /** The last values of its watches. */
+  readonly watched: string[];
+  waitsForVersion?: boolean;
 }
 
 export class DefinitionsApplication implements Application<DirectCall> {
-  readonly #replicas = new Replicas();
-  /** Number of rows in the longest result that each process has got. */
-  readonly #ownRows = new Map<Replica, number>();
-  /** The versions in which each command may run, by its id. Rejected commands are removed. */
-  readonly #proposed = new Map([[UPGRADED, [2]]]);
-  /** The longest answer so far. */
-  #rows: readonly Row[] = [];
-  #ghost: Ghost | undefined;
+  readonly #replicas = new Replicas((replica) => this.#onReplica(replica));
+  readonly #program: Program;
+  readonly #model: ProgramModel;
+  readonly #seen = new Map<Replica, Seen>();
+  readonly #rejected = new Set<number>();
+  /** The number of commands in the state after the log entries that have ended a batch. */
+  readonly #counts = new Map<number, number>();
+  /** The most commands, and the highest version, that a caller has seen. */
+  readonly #newest = { count: 0, version: 1 };
+  #ghost!: Ghost;
+
+  constructor({ seed, programSeed = seed }: Schedule) {
+    this.#program = new Program(programSeed);
+    this.#model = new ProgramModel(this.#program, this.#report);
+  }
 
   member(place: MemberPlace): ApplicationMember {
     const { schedule, slot, scheduler } = place;
     const hasBrokenCode =
       hasBrokenMember(schedule) && slot === BROKEN_SLOT && scheduler.nowUs < 1000 * MENDED_AT_MS;
     const isBroken = () => hasBrokenCode && scheduler.nowUs >= 1000 * breaksAtMs(schedule);
-    const definition = codeFor(definitionOf(schedule, isBroken), place, this.#ghost);
-    return this.#replicas.member(place, definition, (machine) => {
-      if (hasSlices(schedule)) slowDown(machine);
+    const code = codeFor(this.#definitionOf(idOf(slot), isBroken), place, this.#ghost);
+    const member = this.#replicas.member(place, code, (machine) => {
+      if (this.#program.features.has("slices")) slowDown(machine);
     });
+    const { state } = this.#replicas.machines.get(slot) as Machine;
+    return { ...member, observe: (index) => this.#counts.set(index, countOf(state.value)) };
   }
 
   workload(world: WorkloadWorld<DirectCall>): Workload<DirectCall> {
+    const { schedule, scheduler, restart } = world;
+    // Faults can make a node miss its restart, and the cluster rightly refuses a new member with older code.
+    const finishRelease = (): void => {
+      for (const [slot, { newest }] of this.#replicas.machines)
+        if (newest === 1) restart(slot, `gives ${idOf(slot)} the release that it has missed`);
+    };
+    if (schedule.deployAtMs !== undefined)
+      scheduler.after(1000 * (schedule.durationMs - 1), KIND.fault, undefined, finishRelease);
     return this.#replicas.workload(world, this.#send, MENDED_AT_MS);
   }
 
@@ -107,14 +141,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       duplicates: 0,
       onCommit: () => undefined,
       onApplied: (view, { commands }) => void checkCommitted(ghost, view, commands),
-      async checkSnapshot({ id }, index, chunks) {
-        if (Buffer.concat(chunks).includes(`["Array"],${BROKEN},`))
-          ghost.report(
-            "faithful-snapshots",
-            `${id} has a snapshot at ${index} with a change of broken code`,
-            undefined,
-          );
-      },
+      checkSnapshot: ({ id }, index, chunks) => this.#checkSnapshot(id, index, chunks),
       onInvoke: () => undefined,
       onReturn: () => undefined,
       checkEnd: (_, settled) => {
@@ -122,85 +149,311 @@ export class DefinitionsApplication implements Application<DirectCall> {
         const able = machines.filter(
           (each) => each.newest === 2 && each.failedUpgrade?.includes(BAD_UPGRADE) !== true,
         );
-        for (const { state, cause, version } of machines) {
-          this.#check("a member at the end", (state.value as State).rows, this.#rows.length);
-          if (cause !== undefined)
-            this.#report("members-converge", `a member is still in doubt: ${cause.problem}`);
-          if (able.length === nodes && version !== 2)
-            this.#report("members-converge", "all members have version 2, but it is not in force");
-        }
+        for (const [replica, seen] of this.#seen)
+          if (machines.includes(replica.machine)) this.#checkRest(replica, seen);
+        if (able.length === nodes && machines.some(({ version }) => version !== 2))
+          this.#report("members-converge", "all members have version 2, but it is not in force");
       },
     };
   }
 
-  readonly #send: Send = async (node, { id, kind, deadlineMs: timeoutMs }, signal) => {
-    const member = this.#replicas.of(node);
-    if (member === undefined) return { outcome: "rejected", error: "RAFT_STOPPED" };
-    const { calls } = member;
-    const minRows = kind === "local" ? (this.#ownRows.get(member) ?? 0) : this.#rows.length;
-    const who = `call ${id} on ${node.id}`;
-    if (kind !== "write") {
-      const options = { signal, timeoutMs, consistency: kind };
-      const rows = (await calls.read((state: State) => state.rows, options)) as Row[];
-      this.#check(who, rows, minRows);
-      return { outcome: "ok", answer: `returns ${rows.length} rows` };
-    }
-    const name = isPlanned(id) ? (CALLS[id % CALLS.length] ?? "kept") : "kept";
-    this.#proposed.set(id, COMMANDS[name]);
-    try {
-      const rows = (await calls.propose(name, id, { signal, timeoutMs })) as Row[];
-      if (rows.at(-1)?.[0] !== id)
-        this.#report("correct-results", `${who} got the result of another command`);
-      this.#check(who, rows, minRows + 1);
-      this.#ownRows.set(member, Math.max(this.#ownRows.get(member) ?? 0, rows.length));
-      return { outcome: "ok", answer: `returns ${rows.length} rows` };
-    } catch (error) {
-      const isLost = name === "kept" && isRaftError(error, "RAFT_OTHER_RELEASE");
-      if (!isRaftError(error) || error.message === "broken" || isLost)
-        this.#report("correct-results", `${who} failed with ${String(error)}`);
-      else if (error.outcome === "rejected") this.#proposed.delete(id);
-      throw error;
-    }
-  };
-
-  #check(who: string, rows: readonly Row[], minRows: number): void {
-    const ids = new Set<number>();
-    for (const [at, row] of rows.entries()) {
-      const [id, index, version] = row;
-      const report = (property: string, text: string): void =>
-        this.#report(property, `${who} has the row [${row.join()}], ${text}`);
-      if (id === BROKEN) report("same-state", "which only broken code has added");
-      if (this.#rows[at]?.some((part, n) => part !== row[n]))
-        report("same-state", `but an earlier answer had [${this.#rows[at].join()}]`);
-      if (ids.has(id)) report("applied-once", "whose command was applied before");
-      ids.add(id);
-      if (index <= (rows[at - 1]?.[1] ?? 0)) report("same-state", "whose index does not ascend");
-      if (version !== (ids.has(UPGRADED) ? 2 : 1))
-        report("same-state", "whose version was not in force");
-      if (this.#proposed.get(id)?.includes(version) !== true)
-        report("correct-results", "whose command was rejected, or is not in that version");
-    }
-    if (rows.length < minRows)
-      this.#report("fresh-reads", `${who} has ${rows.length} rows, expected at least ${minRows}`);
-    if (rows.length > this.#rows.length) this.#rows = rows;
+  #definitionOf(who: string, isBroken: () => boolean): AnyDefinition {
+    const [program, model] = [this.#program, this.#model];
+    let lastState: object | undefined;
+    const runOf =
+      (name: Name, version: number): AnyRun =>
+      (state, given, info) => {
+        const input = given as Input;
+        // Only a comparison of the states can tell members apart that throw at the same command.
+        if (isBroken() && input.id % 7 === 3 && input.ending !== "exception") {
+          write(state, "count", countOf(state) + 1);
+          write(state, "digest", BROKEN);
+          throw new TypeError(BROKEN);
+        }
+        if (read(state, "digest") === BROKEN) return write(state, "count", countOf(state) + 1);
+        if (state !== lastState) model.checkState("same-state", who, (lastState = state), version);
+        model.onCommand(who, state, name, input, { ...info, version });
+        if (this.#rejected.has(input.id))
+          this.#report("correct-results", `call ${input.id} was rejected, but ${who} applies it`);
+        return program.run(state, input, info);
+      };
+    const codeOf = (version: number): AnyDefinition => {
+      const commands = program.namesIn(version).map((name) => {
+        const run = runOf(name, version);
+        return [name, program.hasSchema(name) ? { input: SCHEMA, run } : run] as const;
+      });
+      return {
+        name: NAME,
+        version,
+        initial: program.initial(version),
+        commands: Object.fromEntries(commands),
+        query: (state, asked) => ({
+          ...this.#select(who, state, version, Number(asked)),
+          part: asked,
+        }),
+        whileLeading: (state, info) =>
+          Number(read(state, "dueAt")) <= Reflect.get(info, "time") && ["kept", EXPIRY],
+      };
+    };
+    const upgrade: AnyDefinition["upgrade"] = (state: object, info) => {
+      if (read(state, "digest") === BROKEN) return undefined;
+      const next = program.upgrade(state, info);
+      model.onSwitch(info);
+      return next;
+    };
+    if (!program.features.has("release")) return codeOf(1);
+    return {
+      ...codeOf(2),
+      previous: codeOf(1),
+      ...(program.upgradeKind !== "none" && { upgrade }),
+    };
   }
 
-  #report(property: string, text: string): void {
-    this.#ghost?.report(property, text, undefined);
+  /** Checks the state that a read gets, and returns a part of it with its description. */
+  #select(who: string, state: object, version: number, choice: number): Answer {
+    this.#model.checkState("same-state", `a read on ${who}`, state, version);
+    const parts = partsOf(state);
+    const part = copyable(parts[choice % parts.length]);
+    return { count: countOf(state), version, part, text: describeValue(part) };
+  }
+
+  #checkAnswer(who: string, { count, version, part, text }: Answer, least: Position): void {
+    if (describeValue(part) !== text)
+      this.#report("correct-results", `${who} returns ${differenceOf(describeValue(part), text)}`);
+    if (count < least.count || version < least.version)
+      this.#report(
+        "fresh-reads",
+        `${who} has ${count} commands in version ${version}, expected at least ${least.count} in version ${least.version}`,
+      );
+    // A member that has applied nothing shows `initial` of its own version.
+    if (count > 0) this.#onSeen(count, version);
+  }
+
+  #onSeen(count: number, version = 1): void {
+    this.#newest.count = Math.max(this.#newest.count, count);
+    this.#newest.version = Math.max(this.#newest.version, version);
+  }
+
+  readonly #send: Send = async (node, { id, kind, deadlineMs: timeoutMs }, signal) => {
+    const replica = this.#replicas.of(node);
+    if (replica === undefined) return { outcome: "rejected", error: "RAFT_STOPPED" };
+    const isRemote = this.#program.features.has("remote") && id % 3 === 0;
+    const [who, options] = [`call ${id} on ${node.id}`, { signal, timeoutMs }];
+    if (kind === "write") return this.#write(who, replica, id, isRemote, options);
+    const seen = this.#seen.get(replica) as Seen;
+    const own = { count: isRemote ? 0 : seen.own, version: 1 };
+    const least = kind === "local" ? own : { ...this.#newest };
+    const select = (state: object, { version }: Position): Answer => {
+      const [root, count] = seen.root ?? [];
+      if (root === state && count !== countOf(state) && this.#program.shape === "fields")
+        this.#report(
+          "fresh-reads",
+          `${who} gets the same root after a change, so selectors go stale`,
+        );
+      seen.root = [state, countOf(state)];
+      return this.#select(node.id, state, version, id);
+    };
+    const asked = { ...options, consistency: kind };
+    const answer = isRemote
+      ? replica.client.read(id, asked).then((each) => remoteAnswer(each.answer))
+      : (replica.calls.read(select, asked) as Promise<Answer>);
+    const got = await answer.catch((error: unknown) => this.#onError(who, replica, error));
+    this.#checkAnswer(who, got, least);
+    spoil(got.part);
+    if (kind !== "local") this.#ghost.onChecked("linearizable");
+    return { outcome: "ok", answer: `has ${got.count} commands` };
+  };
+
+  async #write(who: string, replica: Replica, id: number, isRemote: boolean, options: object) {
+    const { name, input } = this.#program.callOf(id);
+    const before = { ...this.#newest };
+    const call = isRemote
+      ? replica.member.propose(jsonCommand(name, input), options)
+      : replica.calls.propose(name, input, options);
+    spoil(input.value);
+    const outcome = await call.then(describeValue, (error: unknown) => {
+      if (isRefusal(error)) return describeRefusal(error);
+      if (isRaftError(error, "RAFT_APPLY_FAILED") && error.outcome === "unknown")
+        return /large result/.test(error.message) && input.ending === "large" ? undefined : FAILED;
+      if (isRaftError(error) && error.outcome === "rejected") {
+        if (this.#model.applied.has(id))
+          this.#report("correct-results", `${who} is applied, but rejected`);
+        this.#rejected.add(id);
+        this.#ghost.onChecked("honest");
+      }
+      const versions = [before.version, this.#model.version, replica.machine.version];
+      const mayLack = versions.some((each) => !this.#program.namesIn(each).includes(name));
+      const isRight =
+        (isRaftError(error, "RAFT_INVALID_COMMAND") && input.isInvalid) ||
+        (isRaftError(error, "RAFT_OTHER_RELEASE") && (mayLack || name === "added"));
+      if (isRight === true && (isRemote || error.outcome === "rejected")) throw error;
+      return this.#onError(who, replica, error);
+    });
+    const { count = 0, outcome: expected = "no effect" } = this.#model.applied.get(id) ?? {};
+    if (outcome !== undefined && outcome !== expected)
+      this.#report("correct-results", `${who} ends with ${differenceOf(outcome, expected)}`);
+    if (count <= before.count)
+      this.#report(
+        "linearizable-history",
+        `${who} is command ${count}, but began after command ${before.count}`,
+      );
+    this.#onSeen(count);
+    const seen = this.#seen.get(replica) as Seen;
+    seen.own = Math.max(seen.own, count);
+    const error = outcome === FAILED ? "RAFT_APPLY_FAILED" : undefined;
+    return { outcome: error ? "unknown" : "ok", error, answer: `is command ${count}` } as const;
+  }
+
+  #onError(who: string, { member }: Replica, error: unknown): never {
+    if (isRaftError(error) && error.code === member.node.failure?.code) throw error;
+    const isLost = isRaftError(error, "RAFT_SESSION_EXPIRED") && error.outcome === "unknown";
+    if (
+      !(isRaftError(error) && FAULT_CODES.test(error.code)) &&
+      !(isLost && this.#ghost.excuses.allow("lostSession"))
+    )
+      this.#report("explained-errors", `${who} failed with ${String(error)}`);
+    throw error;
+  }
+
+  /** Starts what a service does for as long as its process lives. */
+  #onReplica(replica: Replica): void {
+    const { calls, machine, slot } = replica;
+    const seen: Seen = { own: 0, watched: [] };
+    this.#seen.set(replica, seen);
+    const who = `a watch on ${idOf(slot)}`;
+    const watch = async (choice: number): Promise<void> => {
+      let least = { ...this.#newest };
+      const select = (state: unknown, info: unknown) =>
+        watched(
+          choice,
+          this.#select(idOf(slot), state as object, (info as Position).version, choice),
+        );
+      try {
+        for await (const value of calls.watch(select)) {
+          const text = describeValue(value);
+          if (text === seen.watched[choice])
+            this.#report("consistent-watches", `${who} repeats a value`);
+          seen.watched[choice] = text;
+          if (choice > 0) continue;
+          this.#checkAnswer(who, value as Answer, least);
+          least = value as Answer;
+        }
+      } catch (error) {
+        // Only the first value has a time limit.
+        if (isRaftError(error) && /TIMEOUT|OVERLOADED/.test(error.code) && !seen.watched[choice])
+          return calls.ready().then(() => watch(choice));
+        this.#onError(who, replica, error);
+      }
+    };
+    if (this.#program.features.has("watch"))
+      for (const choice of [0, 1]) watch(choice).catch(ignore);
+    if (machine.newest === 1) return;
+    seen.waitsForVersion = true;
+    const onSwitch = async (): Promise<void> => {
+      seen.waitsForVersion = false;
+      if ((await calls.version()) !== 2)
+        this.#report("fresh-reads", `${idOf(slot)} has waited for version 2 in vain`);
+    };
+    calls.waitForVersion(2).then(onSwitch).catch(ignore);
+  }
+
+  #checkRest({ machine, slot }: Replica, { watched: last, waitsForVersion }: Seen): void {
+    const [{ state, cause, version }, who] = [machine, `${idOf(slot)} at the end`];
+    if (cause !== undefined)
+      this.#report("members-converge", `${who} is still in doubt: ${cause.problem}`);
+    this.#checkAnswer(who, this.#select(who, state.value, version, 0), this.#model);
+    if (read(state.value, "dueAt") !== undefined)
+      this.#report("work-finishes", `${who} has a command that whileLeading has never proposed`);
+    if (waitsForVersion === true && version === 2)
+      this.#report("queries-wake", `${who} still waits for version 2`);
+    for (const choice of this.#program.features.has("watch") ? [0, 1] : []) {
+      const expected = describeValue(
+        watched(choice, this.#select(who, state.value, version, choice)),
+      );
+      if (last[choice] !== expected)
+        this.#report(
+          "consistent-watches",
+          `${who} has last watched ${differenceOf(last[choice] ?? "nothing", expected)}`,
+        );
+    }
+  }
+
+  /** Restores a snapshot twice, and compares it with the model. Then a comparison must tell the two apart exactly if one of them was edited. */
+  async #checkSnapshot(who: string, index: number, chunks: readonly Uint8Array[]): Promise<void> {
+    const definition = this.#definitionOf(who, () => false);
+    const [one, other] = [new Machine(definition), new Machine(definition)];
+    const own = await withoutSessions(inTurn(chunks));
+    for (const machine of [one, other]) await machine.restore(inTurn(own));
+    if (one.header.version === 0) return;
+    const [state, place] = [one.state.value, `the snapshot of ${who} at ${index}`];
+    this.#model.checkState("faithful-snapshots", place, state, one.version);
+    if ((this.#counts.get(index) ?? countOf(state)) !== countOf(state))
+      this.#report(
+        "faithful-snapshots",
+        `${place} has ${countOf(state)} commands, expected ${this.#counts.get(index)}`,
+      );
+    const rng = new Rng(index, "edit");
+    const edit = rng.pick(["replace", "put", "remove", "touch"] as const);
+    this.#program.edit(state, { ...this.#program.callOf(index).input, edit }, rng, 0);
+    const [before, after] = [await recordsOf(other), await recordsOf(one)];
+    // For Node, two invalid dates can differ.
+    const differs =
+      !isDeepStrictEqual(state, other.state.value) &&
+      describeState(state) !== describeState(other.state.value);
+    if (before === after && differs)
+      this.#report("divergence-found", `no comparison would notice a ${edit} in ${place}`);
+    this.#ghost.onChecked("compared");
+  }
+
+  readonly #report = (property: string, text: string): void =>
+    this.#ghost.report(property, text, undefined);
+}
+
+interface Position {
+  readonly count: number;
+  readonly version: number;
+}
+
+interface Answer extends Position {
+  readonly part: unknown;
+  readonly text: string;
+}
+
+/** A remote client gets plain data only, so its answer has the query instead of a part of the state. */
+function remoteAnswer(answer: unknown): Answer {
+  return { ...(answer as Answer), text: describeValue((answer as Answer).part) };
+}
+
+/** The first watch of a process sees each command, and the second only the changes of one part. */
+function watched(choice: number, answer: Answer): unknown {
+  return choice === 0 ? answer : answer.part;
+}
+
+/** Changes a value that belongs to the caller, which must have no effect on the cluster. */
+function spoil(value: unknown): void {
+  if (value instanceof Uint8Array) value.fill(0);
+  else if (isObject(value)) {
+    for (const part of value instanceof Map || value instanceof Set
+      ? value.values()
+      : Object.values(value))
+      spoil(part);
+    Reflect.set(value, "spoiled", true);
   }
 }
 
-function hasBrokenMember({ seed, nodes }: Schedule): boolean {
-  return nodes >= 3 && seed % 2 === 0;
+async function recordsOf(machine: Machine): Promise<string> {
+  let text = "";
+  for await (const page of machine.records()) text += page.join();
+  return text;
+}
+
+function hasBrokenMember({ seed, programSeed = seed, nodes, founders }: Schedule): boolean {
+  return nodes >= 3 && founders === undefined && new Program(programSeed).features.has("broken");
 }
 
 /** In half of its seeds, the broken code works until its member leads. */
-function breaksAtMs({ seed }: Schedule): number {
-  return seed % 4 === 0 ? MENDED_AT_MS / 2 : 0;
-}
-
-function hasSlices({ seed }: Schedule): boolean {
-  return seed % 5 < 2;
+function breaksAtMs({ seed, programSeed = seed }: Schedule): number {
+  return programSeed % 2 === 0 ? MENDED_AT_MS / 2 : 0;
 }
 
 /** Makes the machine's own work take time, so that other events come between its slices. */
@@ -219,36 +472,8 @@ function slowDown(machine: Supervised): void {
   };
 }
 
-function definitionOf(schedule: Schedule, isBroken: () => boolean): AnyDefinition {
-  const { seed } = schedule;
-  const zeros = hasSlices(schedule) ? Array.from({ length: 1100 }, () => 0) : [];
-  // oxlint-disable-next-line no-restricted-globals -- A fixed date reads no clock.
-  const initial: State = { padding: [new Date(0), Uint8Array.of(1), zeros, [...zeros]], rows: [] };
-  const runIn =
-    (version: number): AnyRun =>
-    (given, input, { index }) => {
-      const [state, id] = [given as State, input as number];
-      state.paths ??= new Map([[NAME, state.rows]]);
-      // Only a comparison of the states can tell members apart that throw at the same command.
-      const breaks = isBroken() && id % 7 === 3 && id % 13 !== 5;
-      state.paths.get(NAME)?.push([breaks ? BROKEN : id, index, version]);
-      if (breaks) throw new TypeError("broken");
-      if (seed % 3 > 0 && id % 13 === 5 && isPlanned(id))
-        throw new TypeError("a bug of all members");
-      return state.rows;
-    };
-  const codeOf = (version: number): AnyDefinition => {
-    const own = Object.entries(COMMANDS).filter(([, versions]) => versions.includes(version));
-    const commands = Object.fromEntries(own.map(([name]) => [name, runIn(version)]));
-    return { name: NAME, version, initial, commands };
-  };
-  return {
-    ...codeOf(2),
-    previous: codeOf(1),
-    upgrade(state: State, { index }) {
-      state.rows.push([UPGRADED, index, 2]);
-      if (index % 4 === 0) throw new TypeError(BAD_UPGRADE);
-      return { ...state };
-    },
-  };
+async function* inTurn(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
+  yield* chunks;
 }
+
+function ignore(): void {}

@@ -84,7 +84,7 @@ export function generateForMistakes(seed: number, options: GenerateOptions): Sch
 }
 
 export class MistakesApplication implements Application<DirectCall> {
-  readonly #replicas = new Replicas(["typo", "refusing"]);
+  readonly #replicas = new Replicas(() => undefined, ["typo", "refusing"]);
   /** The payments that callers have heard of, each with its number and an upper bound for its log index. */
   readonly #acknowledged = new Map<number, { amount: number; number: number; index: number }>();
   /** The amount with which each payment was first booked, on any node. */
@@ -186,6 +186,7 @@ export class MistakesApplication implements Application<DirectCall> {
       const payments = (await calls.read(select, options)) as Payments;
       for (const shown of payments.keys()) this.#shown.get(slot)?.add(shown);
       this.#check(`call ${id} on ${node.id}`, payments, expected);
+      if (kind !== "local") this.#ghost?.onChecked("linearizable");
       return { outcome: "ok", answer: `returns ${payments.size} payments` };
     }
     try {

@@ -1,6 +1,7 @@
 /** The members of `replicate` in a run: their state machines, their calls, and an operator who does what their status advises. */
 
 import { Calls } from "../../../src/raft/client/calls.ts";
+import { RaftClient } from "../../../src/raft/client/client.ts";
 import { withClients } from "../../../src/raft/client/index.ts";
 import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
@@ -19,7 +20,7 @@ import type {
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import { KIND } from "../engine/scheduler.ts";
 import { SimClientLink } from "../network/client-link.ts";
-import { addressOf, idOf } from "../schedule/schedule.ts";
+import { idOf } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { DirectWorkload, type DirectCall, type Send } from "./workload.ts";
 
@@ -43,6 +44,8 @@ export interface Replica {
   readonly calls: DefinitionCalls;
   readonly member: MemberCalls;
   readonly machine: Machine;
+  /** Makes calls as a remote client does. */
+  readonly client: RaftClient;
 }
 
 export class Replicas {
@@ -51,6 +54,7 @@ export class Replicas {
   /** The number of the first command that the operator has given up. */
   acceptedFrom = Infinity;
   readonly #replicas = new Map<RaftNode, Replica>();
+  readonly #onReplica: (replica: Replica) => void;
   readonly #wrongCodes: readonly string[];
   /** The release of each node, and the one before it unless the operator has gone back already. */
   readonly #codes: { readonly code: string; readonly former?: string }[] = [];
@@ -59,7 +63,8 @@ export class Replicas {
   readonly #advice = new Map<number, { readonly text: string; readonly sinceUs: number }>();
 
   /** If the advice leaves a choice, the operator does not choose a member or a release with one of `wrongCodes`. */
-  constructor(wrongCodes: readonly string[] = []) {
+  constructor(onReplica: (replica: Replica) => void, wrongCodes: readonly string[] = []) {
+    this.#onReplica = onReplica;
     this.#wrongCodes = wrongCodes;
   }
 
@@ -92,7 +97,7 @@ export class Replicas {
 
   /** Implements `Application.workload`. The operator begins at `fromMs`. */
   workload(world: WorkloadWorld<DirectCall>, send: Send, fromMs: number): Workload<DirectCall> {
-    const direct = new DirectWorkload(world, send);
+    const direct = new DirectWorkload(world, send, true);
     const rng = new Rng(world.schedule.seed, "advice");
     const look = (): void => {
       this.#look(world, rng);
@@ -134,7 +139,7 @@ export class Replicas {
   }
 
   #connect(
-    { schedule, scheduler, network }: WorkloadWorld<DirectCall>,
+    { schedule, limits, scheduler, network }: WorkloadWorld<DirectCall>,
     { slot, node, isForeign, ...started }: StartedMember,
   ): void {
     const { seed, nodes } = schedule;
@@ -151,20 +156,20 @@ export class Replicas {
       const host = network.network.addresses.hostAt(address);
       return host >= 0 && host < nodes ? host : undefined;
     };
-    const client = new Calls({
-      endpoints: [addressOf(slot)],
+    const options = {
+      endpoints: [network.network.addresses.of(slot)],
       stateMachine: NAME,
       link: new SimClientLink({ clients: network, actor, seed, resolve }),
       clock: new SimClock(scheduler, new Oscillator(scheduler, 0, 0), actor, rng),
       random: () => rng.fraction(),
-    });
+      maxInFlight: limits.maxInFlight,
+    };
+    const client = new Calls(options, {}, undefined, limits);
     const [member, machine] = [new MemberCalls(node, client), this.machines.get(slot) as Machine];
-    this.#replicas.set(node, {
-      slot,
-      member,
-      machine,
-      calls: new DefinitionCalls(member, machine),
-    });
+    const calls = new DefinitionCalls(member, machine);
+    const replica = { slot, member, machine, calls, client: new RaftClient(client) };
+    this.#replicas.set(node, replica);
+    this.#onReplica(replica);
   }
 
   /** Follows at most one piece of advice, which has stood for a while. */

@@ -47,9 +47,12 @@ export class DirectWorkload implements Workload<DirectCall> {
   readonly #world: WorkloadWorld<DirectCall>;
   readonly #rng: Rng;
   readonly #send: Send;
+  readonly #forwards: boolean;
   #unplanned = FIRST_UNPLANNED;
 
-  constructor(world: WorkloadWorld<DirectCall>, send: Send = sendToNode) {
+  /** `forwards`: whether `send` passes a write on to the leader. */
+  constructor(world: WorkloadWorld<DirectCall>, send: Send = sendToNode, forwards = false) {
+    this.#forwards = forwards;
     this.#send = send;
     this.#world = world;
     this.#rng = new Rng(world.schedule.seed, "final calls");
@@ -100,7 +103,8 @@ export class DirectWorkload implements Workload<DirectCall> {
     const { schedule, nodeAt } = this.#world;
     const all = Array.from({ length: schedule.nodes }, (_, slot) => slot);
     const leaders = all.filter((slot) => nodeAt(slot)?.state.role === "leader");
-    const slots = leaders.length > 0 && (kind === "write" || number % 2 === 0) ? leaders : all;
+    const needsLeader = (kind === "write" && !this.#forwards) || number % 2 === 0;
+    const slots = leaders.length > 0 && needsLeader ? leaders : all;
     return slots[Math.floor(number / 2) % slots.length] ?? 0;
   }
 

@@ -73,14 +73,14 @@ export function isDeployed(
 }
 
 /** Releases the next version of a definition in three equal periods: some members get it, they lose it again, and then all get it. */
-export function withRollout(schedule: Schedule): Schedule {
+export function withRollout(schedule: Schedule, rollsBack = true): Schedule {
   const { seed, nodes, durationMs, faults } = schedule;
   const rng = new Rng(seed, "generate rollout");
   const periodMs = Math.floor(durationMs / 7);
   const all = rng.shuffled(Array.from({ length: nodes }, (_, slot) => slot));
   const some = all.filter((slot) => slot > 0).slice(0, rng.between(1, nodes));
   let id = Math.max(0, ...faults.map((each) => each.id));
-  const restarts = [some, some, all].flatMap((slots, period) =>
+  const restarts = (rollsBack ? [some, some, all] : [all]).flatMap((slots, period) =>
     slots.map((target, at) => {
       const atMs = Math.floor((2 + period + at / slots.length) * periodMs);
       const type = rng.pick(["stop", "stop", "crash"] as const);
@@ -94,7 +94,7 @@ export function withRollout(schedule: Schedule): Schedule {
   return {
     ...schedule,
     deployAtMs: 2 * periodMs,
-    rollBackAtMs: 3 * periodMs,
+    rollBackAtMs: (rollsBack ? 3 : 2) * periodMs,
     faults: [...faults, ...restarts],
   };
 }

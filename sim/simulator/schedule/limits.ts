@@ -187,7 +187,7 @@ export function restoreLimits(limits: Limits, ...kept: readonly (keyof Limits)[]
 }
 
 /** Shrinks limits in four of five seeds. Each limit has its own random numbers, so that a new one leaves the others as they are. */
-export function withSmallLimits(schedule: Schedule): Schedule {
+export function withSmallLimits(schedule: Schedule, kind?: "gentle"): Schedule {
   const { seed, profile, operations } = schedule;
   if (new Rng(seed, "generate limits").chance(200_000)) return schedule;
   const draw = (small: Readonly<Record<string, readonly number[]>>, ppm: number) =>
@@ -197,8 +197,11 @@ export function withSmallLimits(schedule: Schedule): Schedule {
         return rng.chance(ppm) ? [[name, rng.pick(values)] as const] : [];
       }),
     );
-  const drawn = { ...draw(HARSH, profile === "raft" ? 0 : 170_000), ...draw(GENTLE, 400_000) };
-  if (new Rng(seed, "generate scarcity").chance(150_000))
+  const drawn = {
+    ...draw(HARSH, profile === "raft" || kind ? 0 : 170_000),
+    ...draw(GENTLE, 400_000),
+  };
+  if (!kind && new Rng(seed, "generate scarcity").chance(150_000))
     Object.assign(drawn, draw(SCARCE, 1_000_000));
   // A call that never gets its turn would block a session with a small window. Clients do not know that the window is small, so they
   // would also fill a tiny inbox forever with the commands behind that call.

@@ -25,6 +25,8 @@ export interface Schedule {
    * keeps.
    */
   readonly seed: number;
+  /** Seed of the user's program, if the profile draws one. It stays when a schedule is shrunk with other seeds. Default: `seed`. */
+  readonly programSeed?: number | undefined;
   readonly profile: Profile;
   /** Number of nodes, from 1 to 7. */
   readonly nodes: number;

@@ -62,8 +62,8 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
   ): Promise<CommandResult<Commands[Name]>>;
   /**
    * Resolves with a copy of the value that `select` returns, or of the whole state. The read is linearizable by default. A local one sees at
-   * least the acknowledged commands of this process. Rejects with `RAFT_QUERY_FAILED` if `select` throws, and with `RAFT_TIMEOUT`,
-   * `RAFT_ABORTED` or `RAFT_STOPPED`.
+   * least the acknowledged commands of this process. Rejects with `RAFT_QUERY_FAILED` if `select` throws, with `RAFT_TIMEOUT`,
+   * `RAFT_ABORTED`, `RAFT_OVERLOADED` or `RAFT_STOPPED`, and with the error that stops the member during the read.
    *
    * `select` gets the real state, and must not change it. Only the types and `simulate` check that. The root is a new object after each change,
    * unless `initial` has no fields. Inner objects change in place.
