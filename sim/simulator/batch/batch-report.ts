@@ -246,10 +246,11 @@ export class BatchReport {
       addTo(groups, { [name]: count });
     }
     const shown = ["elections", "snapshotsInstalled", "membersChanged"];
-    const guarantees = Object.entries(GUARANTEES).map(
-      ([name, [promise, cases]]) =>
-        `${promise.padEnd(33)}${numberText(checked[name] ?? 0).padStart(10)} ${inflected(cases, checked[name])}`,
-    );
+    const guarantees = Object.entries(GUARANTEES).map(([name, [promise, cases]]) => {
+      const count = checked[name] ?? 0;
+      const text = `${numberText(count).padStart(10)} ${inflected(cases, count)}`;
+      return promise.padEnd(33) + (count === 0 ? `not checked: no ${cases}` : text);
+    });
     // The names of limits and of the states of upkeep mean nothing to a user, so the text only counts them.
     const rare = new Set<string>([...STATES_OF_UPKEEP, ...COUNTED_LIMITS]);
     const absent = [...groups, ...this.#states].filter(([, count]) => count === 0);

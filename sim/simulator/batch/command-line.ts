@@ -18,7 +18,7 @@ Runs clusters in simulated time with random faults, and checks each step. See do
   --shard I/N     splits the seeds into N ranges, for N machines, and runs only range I, from 1 to N
   --nodes N       number of nodes, 1 to 7 (chosen by each seed)
   --profile NAME  kinds of faults: ${PROFILES.join(", ")}
-                  (a mix, but default with --runs or a single seed)
+                  or mixed, for most of them in turn (mixed, but default with --runs or a single seed)
   --seconds N     simulated seconds with faults, per run (20)
   --rate N        client operations per simulated second (chosen by each seed)
   --workers N     number of threads (${DEFAULT_WORKERS})
@@ -52,7 +52,7 @@ export interface Options {
 
 const MAX_RUNS = 10_000_000;
 
-/** The profiles of a search that only the time limits. Its first seeds already change members and send snapshots. */
+/** The profiles of `mixed`. Its first seeds already change members and send snapshots. */
 const MIX: readonly Profile[] = [
   "default",
   "raft",
@@ -120,7 +120,7 @@ export function optionsFrom(args: readonly string[]): Options {
   const isOpen = !isOne && values.runs === undefined;
   const runs = isOpen ? MAX_RUNS : parseInteger("runs", values.runs ?? "1", 1, MAX_RUNS);
   const time = values.time ?? (isOpen ? "60" : undefined);
-  const isMixed = isOpen && values.profile === undefined;
+  const isMixed = (values.profile ?? (isOpen && "mixed")) === "mixed";
   if (runs > 1 && (report ?? history) !== undefined) {
     throw new RangeError("--report and --history need a single run: use --seed without --runs");
   }

@@ -299,7 +299,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       );
     this.#onSeen(count);
     const seen = this.#seen.get(replica) as Seen;
-    seen.own = Math.max(seen.own, count);
+    if (!isRemote) seen.own = Math.max(seen.own, count);
     const error = outcome === FAILED ? "RAFT_APPLY_FAILED" : undefined;
     return { outcome: error ? "unknown" : "ok", error, answer: `is command ${count}` } as const;
   }

@@ -3,10 +3,16 @@
 import { SourceMap, type SourceMapPayload } from "node:module";
 
 /** A part of a script, in UTF-16 code units, and how often it has run. */
-export interface Range {
+interface Range {
   readonly startOffset: number;
   readonly endOffset: number;
   readonly count: number;
+}
+
+/** A function. Its first range is its whole text. */
+export interface FunctionCoverage {
+  readonly functionName: string;
+  readonly ranges: readonly Range[];
 }
 
 /** A line of code. `number` is its place in the source file, from 1. */
@@ -44,6 +50,17 @@ export function linesOf(
     offset += text.length + 1;
   }
   return lines;
+}
+
+/** Returns the names of the functions that no thread has called. A callback without a name counts as a part of the function around it. */
+export function uncalledIn(threads: readonly (readonly FunctionCoverage[])[]): readonly string[] {
+  const all = threads.flat().filter(({ functionName }) => /^[^<]/.test(functionName));
+  const placeOf = ({ ranges: [whole] }: FunctionCoverage) =>
+    `${whole?.startOffset} ${whole?.endOffset}`;
+  const called = new Set(all.filter(({ ranges }) => ranges[0]?.count !== 0).map(placeOf));
+  return [
+    ...new Set(all.filter((each) => !called.has(placeOf(each))).map((each) => each.functionName)),
+  ];
 }
 
 /** Describes the lines that have not run, such as `3, 10-14`. */

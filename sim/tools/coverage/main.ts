@@ -1,6 +1,6 @@
 /**
- * `npm run tool -- coverage`: runs a batch of seeds, and prints how much of `src` it has run. Exits with 1 if a property is violated, and with 2
- * if an option is invalid.
+ * `npm run tool -- coverage`: runs a batch of seeds, and prints how much of `src` it has run. Exits with 1 if a property is violated, or if the
+ * usual batch has not called a function that `scope.ts` gives no reason for. Exits with 2 if an option is invalid.
  */
 
 import { execFileSync, spawnSync } from "node:child_process";
@@ -9,20 +9,28 @@ import type { SourceMapPayload } from "node:module";
 import { join, posix, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { scratchFolder } from "../../simulator/util/scratch.ts";
-import { gapsIn, linesOf, type Line, type Range } from "./lines.ts";
-import { canBeSimulated } from "./scope.ts";
+import { gapsIn, linesOf, uncalledIn, type FunctionCoverage, type Line } from "./lines.ts";
+import { canBeSimulated, mustBeCalled } from "./scope.ts";
+
+const SEEDS = 600;
 
 const USAGE = `usage: npm run tool -- coverage [--lines] [options of npm run sim]
 
-Runs 40 seeds of the profile default and 40 of members, unless --runs or --profile say otherwise.
-Prints for each folder of src how many of the lines that can be simulated have run.
+Runs the first ${SEEDS} mixed seeds, unless --runs or --profile say otherwise. Prints the functions that
+they have not called, and for each folder of src how many of the lines that can be simulated have run.
 
   --lines   also lists the lines that have not run
 `;
 
 interface ScriptCoverage {
   readonly url: string;
-  readonly functions: readonly { readonly ranges: readonly Range[] }[];
+  readonly functions: readonly FunctionCoverage[];
+}
+
+interface FileCoverage {
+  readonly lines: readonly Line[];
+  /** The names of the functions that were never called, or `*` if the file was never loaded. */
+  readonly uncalled: readonly string[];
 }
 
 const project = fileURLToPath(new URL("../../../..", import.meta.url));
@@ -33,18 +41,25 @@ function main(args: readonly string[]): number {
   const folder = scratchFolder("coverage");
   const has = (name: string): boolean => args.some((arg) => arg.split("=")[0] === name);
   const options = args.filter((arg) => arg !== "--lines");
-  if (!has("--runs") && !has("--schedule")) options.push("--runs=40");
-  const isChosen = has("--profile") || has("--schedule");
+  const isUsual = options.every((arg) => arg.startsWith("--workers="));
+  if (!has("--runs") && !has("--schedule")) options.push(`--runs=${SEEDS}`);
+  if (!has("--profile") && !has("--schedule")) options.push("--profile=mixed");
   compile(folder);
-  for (const profile of isChosen ? [[]] : [["--profile=default"], ["--profile=members"]]) {
-    const command = [join(folder, "dist/sim/main.js"), "--shrink=0", ...profile, ...options];
-    const env = { ...process.env, NODE_V8_COVERAGE: join(folder, "v8") };
-    const { status } = spawnSync(process.execPath, command, { env, stdio: "inherit" });
-    if (status !== 0) process.exitCode = status ?? 1;
-    if (status !== 0 && status !== 1) return status ?? 1;
-  }
-  print(reportOf(filesIn(folder), args.includes("--lines")));
-  return Number(process.exitCode ?? 0);
+  const command = [join(folder, "dist/sim/main.js"), "--shrink=0", ...options];
+  const env = { ...process.env, NODE_V8_COVERAGE: join(folder, "v8") };
+  const { status } = spawnSync(process.execPath, command, { env, stdio: "inherit" });
+  if (status !== 0 && status !== 1) return status ?? 1;
+  const files = filesIn(folder);
+  const missed = [...files].flatMap(([path, { uncalled }]) => {
+    const names = uncalled.filter((name) => mustBeCalled(path, name));
+    return names.length === 0 ? [] : `src/${path} has not run: ${names.join(", ")}\n`;
+  });
+  print(`\n${missed.join("")}${reportOf(files, args.includes("--lines"))}`);
+  if (!isUsual || missed.length === 0) return status;
+  print(
+    "Let the simulator call these functions, delete them, or give a reason in sim/tools/coverage/scope.ts.\n",
+  );
+  return 1;
 }
 
 function print(text: string): 0 {
@@ -62,27 +77,29 @@ function compile(folder: string): void {
   symlinkSync(join(project, "node_modules"), join(folder, "node_modules"), "junction");
 }
 
-/** Returns the lines of each source file, by its path below `src`. */
-function filesIn(folder: string): ReadonlyMap<string, readonly Line[]> {
+/** Returns the coverage of each source file, by its path below `src`. */
+function filesIn(folder: string): ReadonlyMap<string, FileCoverage> {
   const read = (...path: string[]): string => readFileSync(join(folder, ...path), "utf8");
   const scripts = readdirSync(join(folder, "v8")).flatMap(
     (name) => (JSON.parse(read("v8", name)) as { result: ScriptCoverage[] }).result,
   );
   const names = readdirSync(join(folder, "dist/src"), { recursive: true, encoding: "utf8" });
-  const files = new Map<string, readonly Line[]>();
+  const files = new Map<string, FileCoverage>();
   for (const name of names.filter((each) => each.endsWith(".js")).toSorted()) {
     const { href } = pathToFileURL(join(folder, "dist/src", name));
-    const runs = scripts
-      .filter(({ url }) => url === href)
-      .map(({ functions }) => functions.flatMap(({ ranges }) => ranges));
+    const threads = scripts.filter(({ url }) => url === href).map(({ functions }) => functions);
+    const runs = threads.map((functions) => functions.flatMap(({ ranges }) => ranges));
     const map = JSON.parse(read("dist/src", `${name}.map`)) as SourceMapPayload;
     const path = name.replaceAll(sep, "/").replace(/js$/, "ts");
-    files.set(path, linesOf(read("dist/src", name), map, runs));
+    const lines = linesOf(read("dist/src", name), map, runs);
+    const isMissing = threads.length === 0 && lines.length > 0;
+    files.set(path, { lines, uncalled: isMissing ? ["*"] : uncalledIn(threads) });
   }
   return files;
 }
 
-function reportOf(files: ReadonlyMap<string, readonly Line[]>, listsLines: boolean): string {
+function reportOf(coverage: ReadonlyMap<string, FileCoverage>, listsLines: boolean): string {
+  const files = new Map([...coverage].map(([path, { lines }]) => [path, lines]));
   const simulated = [...files].filter(([path]) => canBeSimulated(path));
   const folders = new Map<string, Line[]>();
   for (const [path, lines] of simulated) {

@@ -25,7 +25,13 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
   "threads and processes": [
     "store/embed/",
     "raft/extensions.ts",
-    "raft/service/",
+    "raft/service/data-folder.ts",
+    "raft/service/identity.ts",
+    "raft/service/notes.ts",
+    "raft/service/options.ts",
+    "raft/service/prepare-folder.ts",
+    "raft/service/replica",
+    "raft/service/version-file.ts",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
   ],
@@ -57,4 +63,13 @@ export function canBeSimulated(path: string): boolean {
   return !Object.values(NOT_SIMULATED)
     .flat()
     .some((start) => path.startsWith(start));
+}
+
+/** The functions that the seeds need not call, with the reason. Each pattern is tested on `PATH NAME`. */
+export const NOT_CALLED: Readonly<Record<string, RegExp>> = {};
+
+/** Returns whether the usual batch must call a function of a file. */
+export function mustBeCalled(path: string, name: string): boolean {
+  const isListed = Object.values(NOT_CALLED).some((pattern) => pattern.test(`${path} ${name}`));
+  return canBeSimulated(path) && !isListed;
 }
