@@ -1,4 +1,4 @@
-// Three scripted failures in a simulated cluster: a lost write, a stale read, and Figure 8 of the Raft paper.
+// Four scripted failures in a simulated cluster: a lost write, a stale read, an interrupted transfer, and Figure 8 of the Raft paper.
 // Run it: node examples/scenarios.mjs
 
 import assert from "node:assert/strict";
@@ -33,6 +33,29 @@ await scenario({ machine: bank }, async (cluster) => {
   await assert.rejects(old.read(total), { code: "RAFT_NOT_LEADER" });
 });
 console.log("only a local read can be stale");
+
+// The leader crashes while it hands over, and its request to campaign arrives late.
+await scenario({ machine: bank, members: 5 }, async (cluster) => {
+  const old = await cluster.leader();
+  await old.propose("deposit", 7);
+  const heir = cluster.members.find((member) => member !== old);
+  assert(heir);
+  const held = cluster.hold({ from: old, to: heir, type: "TimeoutNow" });
+  const outcome = old.transferLeadership(heir).catch((error) => error.outcome);
+  await cluster.until(() => held.count > 0);
+  cluster.isolate(heir);
+  await cluster.crash(old);
+  assert.equal(await outcome, "unknown");
+
+  const next = await cluster.leader();
+  cluster.heal();
+  await next.propose("deposit", 1);
+  assert.equal(await heir.read((state) => state.total), 8);
+  await held.deliver(); // or held.drop()
+  await cluster.advance(1000);
+  assert.equal(await cluster.leader(), next); // the heir has ignored the old message
+});
+console.log("an interrupted transfer loses no write");
 
 // Entries travel one by one, so an old entry can arrive without the new leader's own.
 const tuning = { maxAppendBytes: 1, maxInflightAppends: 1 };

@@ -16,7 +16,7 @@ import { stateMachineOf } from "../../src/raft/json/json-state.ts";
 import { callRules, checkOptions, group } from "../../src/raft/util/check-options.ts";
 import { isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";
 import { isKept, NamedCall, type DefinitionCalls } from "./operation.ts";
-import type { CustomOptions, SimulatedClient, SimulateOptions } from "./options.ts";
+import type { CustomOptions, MachineSeen, SimulatedClient, SimulateOptions } from "./options.ts";
 import { raftErrorIn } from "./planned-calls.ts";
 import type { Calls } from "./state-machine/workload.ts";
 
@@ -31,8 +31,8 @@ export interface SimulateDefinitionOptions<
   Model = undefined,
   Previous = never,
 > extends Omit<
-  SimulateOptions<{ query(): State | StatesOf<Previous>; version(): number } & StateMachine, Model>,
-  "machine" | "workload" | "whileLeading"
+  SimulateOptions<MachineOf<State | StatesOf<Previous>>, Model>,
+  "machine" | "workload" | "whileLeading" | "invariant"
 > {
   /**
    * The object with `name`, `initial` and `commands`. If it has `previous`, the members begin with that code. Some get the new code and lose
@@ -47,12 +47,22 @@ export interface SimulateDefinitionOptions<
     client: Omit<SimulatedClient<StateMachine, Model>, "propose" | "read"> &
       NoInfer<DefinitionCalls<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>,
   ) => unknown;
+  /** Like `SimulateOptions.invariant`. It also gets `state`, a copy of the member's state. */
+  readonly invariant?:
+    | ((
+        seen: MachineSeen<MachineOf<State | StatesOf<Previous>>, Model> & {
+          readonly state: NoInfer<State | StatesOf<Previous>>;
+        },
+      ) => unknown)
+    | undefined;
   /**
    * The commands whose effect this version changes on purpose, as in a bug fix. All other commands that `previous` has, too, must give the
    * same result and the same state before and after the switch.
    */
   readonly changed?: readonly NoInfer<keyof CommandsOf<Previous> & string>[] | undefined;
 }
+
+type MachineOf<State> = { query(): State; version(): number } & StateMachine;
 
 /** The argument of a workload in `simulate` and in `quorate bench --machine`, as in `(client: DefinitionClient<typeof till>) => ...`. */
 export type DefinitionClient<Given extends { readonly commands: object }, Model = undefined> = Omit<

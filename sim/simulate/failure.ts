@@ -10,6 +10,8 @@ export interface FoundViolation {
   /** The events of the shortest run found with the same violation, as text. May be empty. */
   readonly story: string;
   readonly cause: unknown;
+  /** Describes the state for which `invariant` has failed. */
+  readonly state?: string | undefined;
   /** The file with the page of this run, the reason why it was not written, or how to get it. */
   readonly report?: string | undefined;
   /** Whether the machine is a definition, whose author writes no `snapshot` and no `restore`. */
@@ -116,6 +118,8 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   "no-uncaught-error": "look for a promise that is not awaited, in the workload or in the machine",
   "calls-answered":
     "look for a timer or I/O in the machine or in the workload: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
+  "leader-elected":
+    "look for a timer or I/O in `durable.open`: simulated time has neither. If your machine has none, please report this as a bug in quorate",
   "members-converge": "look for a timer or I/O in the machine: simulated time has neither",
 };
 
@@ -143,6 +147,7 @@ function textOf({
   seed,
   violation,
   story,
+  state,
   report,
   isDefinition,
   finder = "simulate",
@@ -150,6 +155,7 @@ function textOf({
   const { property, text, step, timeUs } = violation;
   return [
     `${property}: ${text}`,
+    ...(property === "invariant" ? [`  state:  ${state}`] : []),
     `  hint:   ${hintOf(violation, isDefinition === true ? HINTS_FOR_DEFINITIONS : HINTS)}`,
     `  found:  seed ${seed}, event ${step}, ${(timeUs / 1000).toFixed(1)} ms`,
     `  replay: ${finder}({ ..., seed: ${seed} }), or QUORATE_SEED=${seed} in the environment`,

@@ -12,6 +12,7 @@ export type { DefinitionClient, SimulateDefinitionOptions } from "./definition.t
 export { SimulationError } from "./failure.ts";
 export type {
   Digest,
+  HeldMessages,
   MachineSeen,
   RunEnd,
   ScenarioCluster,

@@ -71,6 +71,7 @@ export const IN_FULL = {
 };
 
 const MAX_BYTES_SHOWN = 24;
+const MAX_STATE_SHOWN = 2000;
 const MAX_TEXT_SHOWN = 120;
 
 /** Describes a request. */
@@ -137,4 +138,10 @@ export function bytesText(bytes: Uint8Array, maxLength: number = MAX_BYTES_SHOWN
   const max = isText ? maxLength * 2 : maxLength;
   const short = shown.length > max ? `${shown.slice(0, max)}...` : shown;
   return isText ? JSON.stringify(short) : `0x${short}`;
+}
+
+/** Describes a state in one line, at any depth. */
+export function stateLine(state: unknown): string {
+  const text = inspect(state, IN_FULL);
+  return text.length > MAX_STATE_SHOWN ? `${text.slice(0, MAX_STATE_SHOWN)} ...` : text;
 }

@@ -139,11 +139,37 @@ export interface ScenarioMember {
   readonly id: string;
   /** Like `RaftNode.status`. Throws `RAFT_STOPPED` if the member is down. */
   readonly status: RaftNode["status"];
+  /**
+   * Like `RaftNode.changeMembers`, with the same errors: call it on the leader. It adds voters from `cluster.spares`, removes members, or
+   * replaces them in one step. A removed member soon stops, and starts again as a spare with an empty disk.
+   */
+  readonly changeMembers: (change: {
+    readonly add?: readonly ScenarioMember[];
+    readonly remove?: readonly ScenarioMember[];
+  }) => Promise<void>;
+  /** Like `RaftNode.transferLeadership`, with the same errors: call it on the leader. Resolves when `to`, or else any other member, leads. */
+  readonly transferLeadership: (to?: ScenarioMember) => Promise<void>;
+}
+
+type Asking =
+  "PreVote" | "RequestVote" | "AppendEntries" | "Heartbeat" | "ReadIndex" | "SnapshotChunk";
+
+/** The result of `hold`. Either `deliver` or `drop` ends the hold, once. */
+export interface HeldMessages {
+  /** Number of messages that were held so far. At most 10,000: later ones are lost. */
+  readonly count: number;
+  /** Delivers the messages in their order, even after a restart, and takes 2 ms. A message is lost if its link is cut or its receiver is down. */
+  deliver(): Promise<void>;
+  /** Loses the messages. */
+  drop(): void;
 }
 
 /** The argument of a script. Time moves only while the script awaits something. Invalid arguments cause `RAFT_INVALID_OPTION`. */
 export interface ScenarioCluster<Member = ScenarioMember, Code = never> {
+  /** The members, as of the last committed change. */
   readonly members: readonly Member[];
+  /** The processes that are not members: those of the option `spares` until they are added, and removed members. */
+  readonly spares: readonly Member[];
   /** Waits for a leader that has committed an entry. A leader that was cut off still counts for a while, so pass it as `except`. */
   leader(options?: { readonly except?: Member }): Promise<Member>;
   /** Lets this whole number of simulated milliseconds pass. */
@@ -154,8 +180,14 @@ export interface ScenarioCluster<Member = ScenarioMember, Code = never> {
   isolate(...members: readonly Member[]): void;
   /** Loses the messages in one direction until `heal`. */
   cut(from: Member, to: Member): void;
-  /** Ends all cuts. */
+  /** Ends all cuts, but no hold. */
   heal(): void;
+  /** Holds back the messages between members that match all given fields, including those in flight. Other messages overtake them. */
+  hold(messages?: {
+    readonly from?: Member;
+    readonly to?: Member;
+    readonly type?: Asking | `${Asking}Response` | "TimeoutNow";
+  }): HeldMessages;
   /** Freezes the process for this whole number of milliseconds, like a long garbage collection. */
   pause(member: Member, ms: number): void;
   /** Makes the member's wall clock wrong by `offsetMs` (default 0), and lets its timers run at `speed` (0.1 to 10, default 1). */
@@ -369,6 +401,11 @@ export function assertNode(name: string): void {
 
 function checked(machine: ExtendedMachine): StateMachine {
   throwIfInvalid(stateMachineRule("the result of machine()", machine));
+  // Only `levelTables` has this method.
+  if (machine.durable?.probePool !== undefined)
+    throwIfInvalid([
+      "machine() uses levelTables, but simulated time cannot wait for real files: pass memoryTables() in this test",
+    ]);
   // The checks look for the commands of the workload in the log.
   if (machine.extension?.encodeCommand !== undefined)
     throwIfInvalid(["machine() must return the state machine itself, without withClients"]);

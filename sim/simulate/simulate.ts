@@ -94,7 +94,7 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
  * await simulate({
  *   machine: { name: "sum", initial: { total: 0 }, commands: { add: (state, n: number) => (state.total += n) } },
  *   workload: ({ propose, random }) => propose("add", random.between(1, 9)),
- *   invariant: ({ machine }) => assert(machine.query().total > 0),
+ *   invariant: ({ state }) => assert(state.total > 0),
  * });
  * ```
  */
@@ -243,6 +243,7 @@ function withRestarts(schedule: Schedule): Schedule {
 interface Run {
   readonly outcome: Outcome;
   readonly cause: unknown;
+  readonly state: string | undefined;
   /** Empty unless the run was traced. */
   readonly events: readonly TraceEvent[];
   readonly remarks: () => readonly Remark[];
@@ -260,9 +261,9 @@ async function runOnce(options: CustomOptions, plan: Plan, isTraced = false): Pr
     return withReplacedGlobals(async () => {
       const service = new JobsApplication(options as object as JobsOptions, plan);
       const outcome = await runApplication(service, plan.schedule, hooks);
-      const { cause, journal, fates } = service;
+      const { cause, failedState: state, journal, fates } = service;
       const remarks = (): readonly Remark[] => service.remarks();
-      return { outcome, cause, events, remarks, journal, fates: fates.happened };
+      return { outcome, cause, state, events, remarks, journal, fates: fates.happened };
     });
   }
   const rng = new Rng(plan.schedule.seed, "globals");
@@ -273,6 +274,7 @@ async function runOnce(options: CustomOptions, plan: Plan, isTraced = false): Pr
   return {
     outcome,
     cause: application.cause,
+    state: application.failedState,
     reached: application.definitionChecks,
     events,
     remarks: () => remarksOf(outcome.history),
@@ -322,7 +324,8 @@ async function explained(
     writeReport(options, shown, seed, story) ??
     options.report ??
     'add report: "run.html" to see the run in a browser';
-  return new SimulationError({ seed, violation, story, cause: first.cause, report, isDefinition });
+  const { cause, state } = first;
+  return new SimulationError({ seed, violation, story, cause, state, report, isDefinition });
 }
 
 /** Writes the page of a run that was found with `seed`, if the option `report` is set. Returns the reason if that fails. */

@@ -178,8 +178,10 @@ test("the example of a service's tests passes with node:test, and its process en
   expect(await outputOfFile("examples/test-service.mjs")).toMatch(/pass 2\n. fail 0\n/);
 });
 
-test("the example of scenarios loses a write, reads a stale value, and plays Figure 8 @slow", async () => {
-  expect(await outputOfFile("examples/scenarios.mjs")).toContain("not safe on a majority");
+test("the example of scenarios loses a write, reads a stale value, interrupts a transfer, and plays Figure 8 @slow", async () => {
+  expect(await outputOfFile("examples/scenarios.mjs")).toMatch(
+    /interrupted transfer[^]*not safe on a majority/,
+  );
 });
 
 test("the example of a waiting query receives its letter @slow", async () => {
@@ -599,7 +601,9 @@ test("the documented simulation of a machine fails with the documented message @
   const [, message = "", seed] =
     /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/guides/test-faults.md")) ?? [];
   expect(message).not.toBe("");
-  expect(withoutNumbers(await simulationOf(run, Number(seed)))).toContain(withoutNumbers(message));
+  // The guide shows only the first key.
+  const output = (await simulationOf(run, Number(seed))).replace(/(state: .*?,).*/, "$1 ... }");
+  expect(withoutNumbers(output)).toContain(withoutNumbers(message));
 });
 
 test("the documented simulation of a handler fails with the documented message, and passes without the mistake @slow", async () => {

@@ -1,11 +1,13 @@
 /** The cluster that the script of a scenario controls. Each fault is one of the simulator's own. */
 
+import { nameOf } from "../../../src/raft/core/founding.ts";
 import { isRaftError, RaftError, rejection } from "../../../src/raft/errors.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import {
   checkOptions,
   integer,
   must,
+  oneOf,
   throwIfInvalid,
 } from "../../../src/raft/util/check-options.ts";
 import type { SimProcess } from "../../simulator/cluster/process.ts";
@@ -14,9 +16,11 @@ import { KIND } from "../../simulator/engine/scheduler.ts";
 import type { Action } from "../../simulator/schedule/action.ts";
 import type { Done } from "../client.ts";
 import { requestText, valueText, type Request } from "../operation.ts";
-import type { ScenarioCluster, ScenarioMember } from "../options.ts";
+import type { HeldMessages, ScenarioCluster, ScenarioMember } from "../options.ts";
 import type { Submit } from "../state-machine/connection.ts";
+import { Holds } from "./holds.ts";
 
+type Change = Parameters<ScenarioMember["changeMembers"]>[0];
 type SubmitTo = (slot: number, node: RaftNode) => Submit;
 
 interface Wait {
@@ -40,8 +44,23 @@ const clockRules = {
   ),
 };
 
+const memberList = must("a list of members", Array.isArray);
+const changeRules = { add: memberList, remove: memberList };
+const ASKING = [
+  "PreVote",
+  "RequestVote",
+  "AppendEntries",
+  "Heartbeat",
+  "ReadIndex",
+  "SnapshotChunk",
+];
+const TYPES = ["TimeoutNow", ...ASKING.flatMap((type) => [type, `${type}Response`])];
+const holdRules = { from: () => [], to: () => [], type: oneOf(...TYPES) };
+
 export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> {
-  readonly members: readonly ScenarioMember[];
+  /** The members and the spares, by their slots. */
+  readonly all: readonly ScenarioMember[];
+  readonly holds: Holds;
   readonly #simulation: Simulation;
   readonly #install: (slot: number, code: object) => void;
   readonly #waits = new Set<Wait>();
@@ -54,10 +73,26 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
     this.#simulation = simulation;
     this.#install = install;
     simulation.scheduler.steadyClocks = { offsetsMs: this.#offsetsMs };
-    this.members = simulation.processes.map((process) => ({
+    this.holds = new Holds(simulation);
+    this.all = simulation.processes.map((process) => ({
       id: process.name,
       status: () => nodeOf(process).status(),
+      changeMembers: (change) => this.#changeMembers(process, change),
+      transferLeadership: async (to) => {
+        const target = to === undefined ? undefined : this.#processOf(to).name;
+        await this.#operate(process, `transferLeadership(${target ?? ""})`, (node) =>
+          node.transferLeadership(target),
+        );
+      },
     }));
+  }
+
+  get members(): readonly ScenarioMember[] {
+    return this.all.filter((member) => this.#isMember(this.#processOf(member)));
+  }
+
+  get spares(): readonly ScenarioMember[] {
+    return this.all.filter((member) => !this.#isMember(this.#processOf(member)));
   }
 
   /** Describes what the script waits for. */
@@ -84,10 +119,13 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
     let slot = -1;
     await this.#wait(except ? `a leader other than ${except.id}` : "a leader", () => {
       slot = this.#simulation.leader() ?? -1;
-      const { leadership, lastApplied = 0 } = this.#simulation.processes[slot]?.node?.state ?? {};
+      const process = this.#simulation.processes[slot];
+      // A leader that has removed itself is about to hand over.
+      if (!this.#isMember(process)) return false;
+      const { leadership, lastApplied = 0 } = process?.node?.state ?? {};
       return slot !== excluded && lastApplied >= (leadership?.firstIndex ?? Infinity);
     });
-    return this.members[slot] as ScenarioMember;
+    return this.all[slot] as ScenarioMember;
   }
 
   async advance(ms: number): Promise<void> {
@@ -119,6 +157,33 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
 
   heal(): void {
     for (const end of this.#cuts.splice(0)) end();
+  }
+
+  hold(messages: Parameters<ScenarioCluster["hold"]>[0] = {}): HeldMessages {
+    checkOptions(messages, holdRules);
+    const [from, to] = (["from", "to"] as const).map((end) =>
+      end in messages ? this.#processOf(messages[end] as ScenarioMember).slot : undefined,
+    );
+    if (from !== undefined && from === to) throwIfInvalid(["hold needs two different members"]);
+    const { type } = messages;
+    const hold = this.holds.begin(
+      (packet) =>
+        packet.from === (from ?? packet.from) &&
+        packet.to === (to ?? packet.to) &&
+        packet.message.type === (type ?? packet.message.type),
+    );
+    return {
+      get count() {
+        return hold.held.length;
+      },
+      deliver: async () => {
+        // A member that has just started ignores messages until its first turn.
+        await this.advance(1);
+        this.holds.end(hold, "delivers");
+        await this.advance(1);
+      },
+      drop: () => this.holds.end(hold, "drops"),
+    };
   }
 
   pause(member: ScenarioMember, forMs: number): void {
@@ -172,6 +237,7 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
       ghost.configuration?.votersOutgoing.length === 0 &&
       ghost.configuration.voters.some((voter) => voter.id === ghost.viewOn(disk.durable)?.id);
     if (votes()) throwIfInvalid([`${id} has not lost its disk`]);
+    if (this.spares.includes(member)) throwIfInvalid([`${id} is a spare: use changeMembers`]);
     await this.leader();
     operator.request({ add: [{ id, address }], remove: [id] });
     await this.#wait(`the readmission of ${member.id}`, votes);
@@ -192,24 +258,88 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
     }
   }
 
-  async #attempt(process: SimProcess, request: Request, submitTo: SubmitTo): Promise<Done> {
-    const [node, actor] = [nodeOf(process), process.incarnation?.actor];
-    let reply: Done | RaftError | undefined;
-    const handler = {
-      completed: (_: number, index: number, value: unknown) =>
-        void (reply = { type: "done", index, value }),
-      failed: (_: number, error: RaftError) => void (reply = error),
+  #attempt(process: SimProcess, request: Request, submitTo: SubmitTo): Promise<Done> {
+    const outcome = request.type === "propose" ? "unknown" : "rejected";
+    return this.#callOn<Done>(process, requestText(request), outcome, (node, end) => {
+      const handler = {
+        completed: (_: number, index: number, value: unknown) =>
+          end({ type: "done", index, value }),
+        failed: (_: number, error: RaftError) => end(error),
+      };
+      submitTo(process.slot, node)(request, handler, 0);
+    });
+  }
+
+  async #changeMembers(process: SimProcess, change: Change): Promise<void> {
+    checkOptions(change, changeRules);
+    const [add = [], remove = []] = [change.add, change.remove].map((members) =>
+      members?.map((member) => this.#processOf(member)),
+    );
+    const { operator } = this.#simulation;
+    const known = add.find((each) => this.#isMember(each));
+    if (known !== undefined)
+      throwIfInvalid([`${known.name} is a member already: add one of cluster.spares`]);
+    if (change.add?.length === 0)
+      throwIfInvalid(["add is empty: for more cluster.spares, raise the option spares"]);
+    // A removed member may still have its old disk.
+    for (const { slot, node } of add) {
+      if (node === undefined || operator.isUsable(slot)) continue;
+      operator.renew(slot);
+      await this.restart(this.all[slot] as ScenarioMember);
+    }
+    const request = {
+      add: add.map(({ name: id, address }) => ({ id, address })),
+      remove: remove.map(({ name }) => name),
     };
+    const names = [...add.map(({ name }) => `+${name}`), ...remove.map(({ name }) => `-${name}`)];
+    await this.#operate(process, `changeMembers(${names.join(" ")})`, (node) =>
+      operator.ask(process.slot, node, request),
+    );
+  }
+
+  /** Makes a call of an operator in the process of a member. */
+  async #operate(
+    process: SimProcess,
+    what: string,
+    run: (node: RaftNode) => Promise<unknown>,
+  ): Promise<void> {
+    if (process.node === undefined) await this.advance(1);
+    await this.#callOn<true>(process, what, "unknown", (node, end) => {
+      const text = `the script calls ${what}`;
+      this.#simulation.recorder.emit({ type: "operator", node: process.slot, text });
+      // The operator rejects with another error only after a crash.
+      run(node).then(
+        () => end(true),
+        (error: unknown) => isRaftError(error) && end(error),
+      );
+    });
+  }
+
+  /** `outcome` is that of a call whose member crashes. */
+  async #callOn<Reply>(
+    process: SimProcess,
+    what: string,
+    outcome: "unknown" | "rejected",
+    run: (node: RaftNode, end: (reply: Reply | RaftError) => void) => void,
+  ): Promise<Reply> {
+    const [node, actor] = [nodeOf(process), process.incarnation?.actor];
+    let reply: Reply | RaftError | undefined;
     // This event waits for the end of a pause.
     this.#simulation.scheduler.after(0, KIND.operation, actor, () =>
-      submitTo(process.slot, node)(request, handler, 0),
+      run(node, (given) => void (reply = given)),
     );
-    const what = `${requestText(request)} on ${process.name}`;
-    await this.#wait(what, () => reply !== undefined || process.node !== node);
-    const outcome = request.type === "propose" ? "unknown" : "rejected";
+    await this.#wait(
+      `${what} on ${process.name}`,
+      () => reply !== undefined || process.node !== node,
+    );
     reply ??= new RaftError("RAFT_STOPPED", `${process.name} has crashed`, { outcome });
     if (isRaftError(reply)) throw reply;
     return reply;
+  }
+
+  #isMember(process: SimProcess | undefined): boolean {
+    const { voters = [], votersOutgoing = [] } = this.#simulation.safety.ghost.configuration ?? {};
+    return [...voters, ...votersOutgoing].some(({ id }) => nameOf(id) === process?.name);
   }
 
   #wait(what: string, isOver: () => boolean): Promise<void> {
@@ -234,7 +364,7 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
   }
 
   #processOf(member: ScenarioMember): SimProcess {
-    const process = this.#simulation.processes[this.members.indexOf(member)];
+    const process = this.#simulation.processes[this.all.indexOf(member)];
     if (process !== undefined) return process;
     const found = member instanceof Promise ? "a promise: is an await missing?" : valueText(member);
     throw rejection(

@@ -1,5 +1,6 @@
 /** `scenario` runs a user's script on the simulator's cluster, with the applications and the checks of `simulate`. */
 
+import { nextConfiguration } from "../../../src/raft/core/membership.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { AllCommands, AnyDefinition, StatesOf } from "../../../src/raft/json/definition.ts";
@@ -7,6 +8,7 @@ import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import type { RaftTuning, SnapshotPolicy } from "../../../src/raft/node/options.ts";
 import {
   anyFunction,
+  integer,
   throwIfInvalid,
   validateOptions,
 } from "../../../src/raft/util/check-options.ts";
@@ -18,6 +20,7 @@ import { inNextTurn, KIND } from "../../simulator/engine/scheduler.ts";
 import type { ClientOperation, TraceEvent } from "../../simulator/engine/trace.ts";
 import { reportHtml } from "../../simulator/report/report.ts";
 import { storyOf } from "../../simulator/report/story.ts";
+import { isQuorum } from "../../simulator/safety/ghost.ts";
 import { emptySchedule, type Schedule } from "../../simulator/schedule/schedule.ts";
 import { connect } from "../../simulator/store/clients/client-process.ts";
 import { Rng } from "../../simulator/util/random.ts";
@@ -41,6 +44,7 @@ import { Journal } from "../service/journal.ts";
 import type { JobsOptions, SimulateStoreOptions } from "../service/options.ts";
 import { RecordedCalls } from "../service/recorded-calls.ts";
 import { seededMeanwhile } from "../service/seeded-globals.ts";
+import { NEVER } from "../settles.ts";
 import { CustomApplication } from "../state-machine/application.ts";
 import { stateText } from "../state-machine/definition-checks.ts";
 import type { CustomWorkload } from "../state-machine/workload.ts";
@@ -50,6 +54,8 @@ import { ScriptedCluster } from "./cluster.ts";
 export interface ScenarioOptions {
   /** Number of members: 1 to 7. Default 3. */
   readonly members?: number | undefined;
+  /** Number of further processes, which wait until `changeMembers` adds them: 0 to 7. Default 0. */
+  readonly spares?: number | undefined;
   /** Decides the delays, the elections and what a crash loses: a whole number from 0. Default 1. `QUORATE_SEED` overrides it. */
   readonly seed?: number | undefined;
   /** Maximum duration of the script: 100 to 3,600,000 simulated milliseconds. Default 120,000. */
@@ -64,8 +70,8 @@ export interface ScenarioOptions {
 
 /** The part of a scenario that depends on the kind of machine. */
 interface Subject extends Application {
-  /** Returns the error of the user's function that has found the violation. */
-  readonly cause: () => unknown;
+  /** Has the error of the user's function that has found the violation, and the state that it has seen. */
+  readonly finder: { readonly cause: unknown; readonly failedState: string | undefined };
   /** Sets the code with which a member starts from now on. */
   readonly install: (slot: number, code: object) => void;
   /** Adds the calls to the cluster and its members, and starts the script. */
@@ -74,12 +80,13 @@ interface Subject extends Application {
 
 type Script = (cluster: never) => unknown;
 
-const COMMON = "members seed durationMs report snapshot tuning invariant";
+const COMMON = "members spares seed durationMs report snapshot tuning invariant";
+const SNAPSHOT = { everyEntries: 10, keepEntries: 2 };
 const AGREEMENT_WITHIN_US = 30_000_000;
 
 /**
  * Runs a script against a simulated cluster of your state machine. The script begins when the cluster has a leader, and only the script causes
- * faults. Each step has the checks of `simulate`. In the end, all cuts and pauses end, and a majority that runs must reach the same state.
+ * faults. Each step has the checks of `simulate`. In the end, all cuts, holds and pauses end, and a majority that runs must reach the same state.
  *
  * `propose` and `read` go to one member. Only a leader takes commands, and none is sent twice. A read waits up to 5 seconds for a leader.
  *
@@ -135,12 +142,13 @@ export async function scenario<State extends object, Commands, Schemas, Previous
 export async function scenario(options: ScenarioOptions, script: Script): Promise<void> {
   assertNode("scenario");
   throwIfInvalid(anyFunction("the script", script));
-  const { snapshot = { everyEntries: 10, keepEntries: 2 }, tuning, ...rest } = { ...options };
+  const { snapshot = SNAPSHOT, tuning, spares = 0, ...rest } = { ...options };
   checkNames(options, `${COMMON} ${usesStore(rest) ? "machines" : "machine digest whileLeading"}`);
+  throwIfInvalid(integer(0, 7)("spares", spares));
   const [own, settings] = checked({ ...rest, durationMs: rest.durationMs ?? 120_000 });
   const { nodes = 3, firstSeed: seed } = settings;
   const schedule = {
-    ...emptySchedule(nodes),
+    ...emptySchedule(nodes + spares),
     seed,
     founders: nodes,
     liveness: true,
@@ -195,6 +203,8 @@ async function run(
   };
   const phases = async (): Promise<readonly number[]> => {
     await scheduler.run(AGREEMENT_WITHIN_US, () => safety.ghost.golden.lastIndex > 0);
+    if (safety.ghost.golden.lastIndex === 0 && simulation.processes.some(({ node }) => !node))
+      safety.report("stuck", `a member cannot start: its machine waits for ${NEVER}`, undefined);
     await settle(simulation);
     scheduler.after(0, KIND.operation, undefined, () => void play());
     if (!(await scheduler.run(scheduler.nowUs + 1000 * durationMs, () => isOver))) {
@@ -211,6 +221,7 @@ async function run(
       return [];
     }
     cluster.heal();
+    cluster.holds.deliverAll();
     const settled = await settle(simulation);
     // At rest, the checks of the store demand that all jobs have ended. A script need not run them.
     return settings.isForStore ? [] : settled;
@@ -224,12 +235,13 @@ async function run(
   const problem = file && writeOutput(file, reportHtml(outcome, events, name));
   if (violation === undefined) return throwIfInvalid(problem === undefined ? [] : [problem]);
   const report = problem ?? file ?? 'add report: "run.html" to see the run in a browser';
-  const [story, cause] = [storyOf(schedule, violation, events, true), subject.cause() ?? thrown];
+  const story = storyOf(schedule, violation, events, true);
   throw new SimulationError({
     seed,
     violation,
     story,
-    cause,
+    cause: subject.finder.cause ?? thrown,
+    state: subject.finder.failedState,
     report,
     isDefinition,
     finder: "scenario",
@@ -238,22 +250,23 @@ async function run(
 
 /** If a majority runs, waits until it has one state, and returns it. */
 async function settle(simulation: Simulation): Promise<readonly number[]> {
-  const {
-    processes,
-    scheduler,
-    safety: { ghost },
-  } = simulation;
-  const slots = processes.flatMap(({ slot, incarnation, oscillator, disk }) => {
-    if (incarnation === undefined) return [];
-    scheduler.resume(incarnation.actor);
+  const { processes, scheduler, operator } = simulation;
+  const { ghost } = simulation.safety;
+  const running = processes.filter(({ isUp }) => isUp);
+  for (const { incarnation, oscillator } of running) {
+    if (incarnation !== undefined) scheduler.resume(incarnation.actor);
     oscillator.drift(0);
-    return ghost.configuration?.voters.some(({ id }) => id === ghost.viewOn(disk.durable)?.id)
-      ? [slot]
-      : [];
-  });
-  if (2 * slots.length <= processes.length) return [];
-  await checkAgreement(simulation, slots, AGREEMENT_WITHIN_US);
-  return slots;
+  }
+  // A change of the members can remove a voter. It need not end, because a new member can be down.
+  const isSteady = (): boolean =>
+    operator.openCalls.length === 0 &&
+    ghost.openConfigurations.every((each) => nextConfiguration(each) === undefined);
+  await scheduler.run(scheduler.nowUs + AGREEMENT_WITHIN_US, isSteady);
+  const slots = new Map(running.map(({ disk, slot }) => [ghost.viewOn(disk.durable)?.id, slot]));
+  if (!ghost.openConfigurations.every((each) => isQuorum(each, (id) => slots.has(id)))) return [];
+  const voters = ghost.configuration?.voters.flatMap(({ id }) => slots.get(id) ?? []) ?? [];
+  await checkAgreement(simulation, voters, AGREEMENT_WITHIN_US);
+  return voters;
 }
 
 function machineSubject(options: CustomOptions): Subject {
@@ -263,7 +276,7 @@ function machineSubject(options: CustomOptions): Subject {
   const known = new Set([options.machine]);
   let workload: CustomWorkload;
   return {
-    cause: () => application.cause,
+    finder: application,
     member: (place) => application.member(place, codes.get(place.slot)),
     checks: (ghost) => application.checks(ghost),
     workload: (world) => (workload = application.workload(world)),
@@ -284,7 +297,7 @@ function machineSubject(options: CustomOptions): Subject {
       application.machineChecks?.compareWith(() => stateMachineOf(all));
     },
     start(cluster, script) {
-      for (const [number, member] of cluster.members.entries()) {
+      for (const [number, member] of cluster.all.entries()) {
         const client = workload.callsOf(number, {
           call: (request) => cluster.call(member, request, application.submitTo.bind(application)),
         });
@@ -301,7 +314,7 @@ function storeSubject(options: JobsOptions, schedule: Schedule): Subject {
   let world: WorkloadWorld<ClientOperation>;
   let journal: Journal;
   return {
-    cause: () => application.cause,
+    finder: application,
     member: (place) => application.member(place, codes.get(place.slot)),
     checks: (ghost) => application.checks(ghost),
     workload(given) {
@@ -315,7 +328,7 @@ function storeSubject(options: JobsOptions, schedule: Schedule): Subject {
     },
     start(cluster, script) {
       const recorded = new RecordedCalls(journal);
-      for (const [number, owner] of [...cluster.members, cluster].entries()) {
+      for (const [number, owner] of [...cluster.all, cluster].entries()) {
         const stuckTo = owner === cluster ? undefined : number;
         const { store } = connect(world, number, {
           stuckTo,

@@ -33,7 +33,7 @@ import type { StoreEnd, JobsOptions, StoreSeen, TablesSeen } from "./options.ts"
 import { JobsWorkload } from "./workload.ts";
 import { watchWorkflows } from "./workflows.ts";
 import { Journal } from "./journal.ts";
-import { valueText } from "../operation.ts";
+import { stateLine, valueText } from "../operation.ts";
 import { seeded, seedGlobals } from "./seeded-globals.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import type { Plan } from "../shorten.ts";
@@ -62,6 +62,8 @@ export async function withReplacedGlobals<Value>(run: () => Promise<Value>): Pro
 export class JobsApplication implements Application {
   /** The error thrown by the user's function that found the violation. */
   cause: unknown;
+  /** Describes the keys for which `invariant` has failed. */
+  failedState: string | undefined;
   readonly fates: Fates;
   /** It exists once the run has begun. */
   journal: Journal | undefined;
@@ -195,6 +197,7 @@ export class JobsApplication implements Application {
         checkInvariantResult(invariant(this.#seen(model.store, this.#checked)));
       } catch (error) {
         this.cause ??= error;
+        this.failedState ??= stateLine(this.#seen(model.store, this.#checked).keys);
         const text = `invariant failed after log entry ${this.#checked}: ${messageOf(error)}`;
         return ghost.report("invariant", text, undefined);
       }

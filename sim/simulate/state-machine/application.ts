@@ -18,13 +18,14 @@ import { ClientChecks } from "./client-checks.ts";
 import { MARK } from "../../../src/raft/json/commands.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import type { Machine } from "../../../src/raft/json/machine.ts";
+import { copyOf } from "../../../src/raft/json/values.ts";
 import { codeFor } from "../../simulator/cluster/rollout.ts";
 import { definitionWorkload } from "../definition.ts";
 import { DefinitionChecks, innerOf } from "./definition-checks.ts";
 import { digestOf } from "./digest.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
-import { NamedCall, type CustomOperation } from "../operation.ts";
+import { NamedCall, stateLine, type CustomOperation } from "../operation.ts";
 import type { CustomOptions } from "../options.ts";
 import { Exchange, Service, type Submit } from "./connection.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
@@ -38,6 +39,8 @@ type Finder = "workload" | "invariant" | "digest";
 export class CustomApplication implements Application<CustomOperation> {
   /** The error thrown by the user's function that found the violation. */
   cause: unknown;
+  /** Describes the state for which `invariant` has failed. */
+  failedState: string | undefined;
   readonly definitionChecks: DefinitionChecks;
   machineChecks: MachineChecks | undefined;
   readonly #options: CustomOptions;
@@ -159,13 +162,17 @@ export class CustomApplication implements Application<CustomOperation> {
     const inner = innerOf(machine);
     if (inner !== undefined) this.definitionChecks.onApplied(inner);
     let finder: Finder = "invariant";
+    const seen = { machine, member, index, model: this.#model };
+    // Only an invariant that uses the copy pays for it.
+    const get = (): unknown => copyOf("state", inner?.state.value);
+    if (inner !== undefined) Object.defineProperty(seen, "state", { get, enumerable: true });
     try {
       // The entry that logs `initial` is no command.
-      if (inner?.header.changedAt !== 0)
-        checkInvariantResult(invariant?.({ machine, member, index, model: this.#model }));
+      if (inner?.header.changedAt !== 0) checkInvariantResult(invariant?.(seen));
       finder = "digest";
       return digest && digestOf(digest, machine);
     } catch (error) {
+      this.failedState ??= stateLine(inner === undefined ? machine : inner.state.value);
       this.#found(finder, error, `on ${member} at index ${index}`, slot);
       return undefined;
     }

@@ -215,22 +215,33 @@ export class Operator {
         this.#world.later(RETRY_US, () => this.request(change, removed, attempts - 1));
     };
     if (slot === undefined || node === undefined) return again();
-    const { requests } = this.#world.ghost();
-    const request = { ...change };
-    requests.add(request);
-    this.#call(slot, "changeMembers", () => node.changeMembers(change)).then(
+    this.ask(slot, node, change).then(
       (answer) => {
-        this.#check(slot, change, answer);
         const left = answer.members.map(({ id, storeId }) => memberId(id, storeId));
         for (const id of removed) if (!left.includes(id)) this.#destroy(id);
       },
       (error: unknown) => {
-        if (!isRaftError(error) || error.outcome !== "rejected") return again();
-        // A change that was cancelled is in the log.
-        if (error.code !== "RAFT_REPLACED") requests.delete(request);
-        if (REPEATED.includes(error.code)) again();
+        if (!isRaftError(error) || error.outcome !== "rejected" || REPEATED.includes(error.code))
+          again();
       },
     );
+  }
+
+  /** Asks one node for a change, once, and checks its answer. */
+  ask(slot: number, node: RaftNode, change: MemberChange): Promise<MembersChanged> {
+    const { requests } = this.#world.ghost();
+    const request = { ...change };
+    requests.add(request);
+    const call = this.#call(slot, "changeMembers", () => node.changeMembers(change));
+    call.then(
+      (answer) => this.#check(slot, change, answer),
+      (error: unknown) => {
+        // A change that was cancelled is in the log.
+        if (isRaftError(error) && error.outcome === "rejected" && error.code !== "RAFT_REPLACED")
+          requests.delete(request);
+      },
+    );
+    return call;
   }
 
   #check(slot: number, request: MemberChange | undefined, answer: MembersChanged): void {

@@ -55,6 +55,8 @@ export class SimNetwork {
   model: NetworkModel;
   /** Set by the network of the clients, which has the connections. */
   relay: Relay = () => Promise.reject(new RaftError("RAFT_CONNECTION_LOST", "no clients"));
+  /** Set by a scenario. Returns true if it keeps a message that is about to arrive. It can call `deliver` later. */
+  intercept: ((packet: Packet, deliver: () => void) => boolean) | undefined;
   readonly #qualities: LinkQuality[] = [];
   readonly scheduler: Scheduler;
   readonly hooks: NetworkHooks;
@@ -256,10 +258,18 @@ export class SimNetwork {
       if (link.epoch !== epoch) return this.hooks.onLose(packet, link.isCut ? "cut" : "reset");
       const isSame = stream === undefined || current === stream.receiver;
       if (current === undefined || !isSame) return this.hooks.onLose(packet, "gone");
+      if (this.intercept?.(packet, () => this.#deliverLate(sender, link, packet)) === true) return;
       this.#arrive(sender, current, packet);
     };
     const event = scheduler.after(arrivalUs - nowUs, KIND.deliver, undefined, arrive, packet.id);
     const transit = link.add(packet, event);
+  }
+
+  /** Delivers a message at once. It is outside of its stream by now, so it also reaches a process that has restarted. */
+  #deliverLate(sender: SimTransport, link: PeerLink, packet: Packet): void {
+    if (link.isCut) return this.hooks.onLose(packet, "cut");
+    const atOnce = { mode: "datagram", minDelayUs: 0, maxDelayUs: 0 } as const;
+    this.#dispatch(sender, link, packet, { ...this.model, ...atOnce });
   }
 
   /** Sends a copy of the message after `afterUs`, unless the network was healed or got a new cluster in the meantime. */

@@ -1,0 +1,295 @@
+import { existsSync } from "node:fs";
+import { expect, expectTypeOf, test } from "vitest";
+import { scenario, simulate } from "../../../sim/simulate/index.ts";
+import type { ScenarioCluster, ScenarioMember } from "../../../sim/simulate/index.ts";
+import type { SimulationError } from "../../../sim/simulate/index.ts";
+import { levelTables, memoryTables, type Tables } from "../../../src/raft/index.ts";
+import { Journal } from "../../support/journal.ts";
+
+const sum = {
+  name: "sum",
+  initial: { total: 0 },
+  commands: { add: (state: { total: number }, n: number) => (state.total += n) },
+};
+
+const failureOf = (run: Promise<unknown>): Promise<SimulationError> =>
+  run.then(
+    () => expect.unreachable(),
+    (error: SimulationError) => error,
+  );
+
+const idsOf = (members: readonly ScenarioMember[]): string => members.map(({ id }) => id).join();
+
+async function rolesIn<Member extends ScenarioMember>(cluster: ScenarioCluster<Member>) {
+  const leader = await cluster.leader();
+  const [one, other] = cluster.members.filter((member) => member !== leader) as [Member, Member];
+  return { leader, one, other };
+}
+
+/** Replaces all members, and returns a new one. */
+async function replaceAll<Member extends ScenarioMember>(cluster: ScenarioCluster<Member>) {
+  await (await cluster.leader()).changeMembers({ add: cluster.spares, remove: cluster.members });
+  expect([idsOf(cluster.members), idsOf(cluster.spares)]).toEqual(["n4,n5", "n1,n2,n3"]);
+  const leader = await cluster.leader();
+  expect(cluster.members).toContain(leader);
+  for (const old of cluster.spares) await cluster.crash(old);
+  return leader;
+}
+
+test("a definition, a state machine and the store keep their data when all members are replaced @slow", async () => {
+  await scenario({ machine: sum, spares: 2 }, async (cluster) => {
+    for (let n = 0; n < 25; n += 1) await (await cluster.leader()).propose("add", 1);
+    expect(await (await replaceAll(cluster)).propose("add", 1)).toBe(26);
+  });
+  await scenario({ machine: () => new Journal(), spares: 2 }, async (cluster) => {
+    await (await cluster.leader()).propose(Buffer.from("x"));
+    expect((await (await replaceAll(cluster)).read(undefined)).answer).toHaveLength(1);
+  });
+  await scenario({ spares: 2 }, async (cluster) => {
+    await cluster.db.put("key", "value");
+    const leader = await replaceAll(cluster);
+    expect([await leader.db.get("key"), await cluster.db.get("key")]).toMatchObject([
+      { value: "value" },
+      { value: "value" },
+    ]);
+  });
+});
+
+test.each([0, 5000])("a removed member can be added again after %i ms @slow", (ms) =>
+  scenario({ machine: sum }, async (cluster) => {
+    const { leader, one } = await rolesIn(cluster);
+    await leader.propose("add", 3);
+    await leader.changeMembers({ remove: [one] });
+    expect(cluster.spares).toEqual([one]);
+    await cluster.advance(ms);
+    await leader.changeMembers({ add: [one] });
+    expect(await one.read(({ total }) => total)).toBe(3);
+  }),
+);
+
+test("a change has an unknown outcome if its leader crashes, and the next leader completes it @slow", () =>
+  scenario({ machine: sum, spares: 1 }, async (cluster) => {
+    const { leader, one, other } = await rolesIn(cluster);
+    const { lastIndex } = leader.status();
+    const change = leader.changeMembers({ add: cluster.spares, remove: [leader] });
+    const failure = change.catch((error: unknown) => error);
+    await cluster.until(() => [one, other].every((each) => each.status().lastIndex > lastIndex));
+    await cluster.crash(leader);
+    expect(await failure).toMatchObject({ code: "RAFT_STOPPED", outcome: "unknown" });
+    await cluster.until(() => cluster.spares.includes(leader));
+  }));
+
+test.each([0, 4, 8, 12, 16, 20, 24, 28, 32])(
+  "a script can end %i ms after the start of a change, even without a majority @slow",
+  async (ms) => {
+    for (const crashes of [false, true])
+      await scenario({ machine: sum, spares: 1 }, async (cluster) => {
+        const [{ leader, one, other }, { spares }] = [await rolesIn(cluster), cluster];
+        leader.changeMembers({ add: spares, remove: [one] }).catch(() => undefined);
+        await cluster.advance(ms);
+        if (crashes) for (const member of [other, ...spares]) await cluster.crash(member);
+      });
+  },
+);
+
+test("a wrong change or transfer is rejected with its reason @slow", () =>
+  scenario({ machine: sum, spares: 1 }, async (cluster) => {
+    const { leader, one } = await rolesIn(cluster);
+    const { members, spares } = cluster;
+    const spare = spares[0] as typeof one;
+    const cases: [() => Promise<void>, string][] = [
+      [() => leader.changeMembers({ remove: members }), "no voter would be left"],
+      [() => leader.changeMembers({ remove: spares }), "is not a member"],
+      [() => leader.changeMembers({ add: [one] }), "is a member already"],
+      [() => leader.changeMembers({ add: [] }), "raise the option spares"],
+      [() => leader.changeMembers({}), "must name a member"],
+      [() => leader.changeMembers({ add: spare as never }), "a list of members"],
+      [() => leader.changeMembers({ remove: ["n1" as never] }), "expected a member"],
+      [() => one.changeMembers({ add: spares }), "does not lead"],
+      [() => leader.transferLeadership(spare), "is not a voter"],
+      [() => leader.transferLeadership("n1" as never), "expected a member"],
+      [() => one.transferLeadership(), "does not lead"],
+      [() => cluster.readmit(spare), "use changeMembers"],
+      [() => cluster.crash(spare).then(() => leader.changeMembers({ add: spares })), "start it"],
+      [() => spare.transferLeadership(), "n4 is down"],
+    ];
+    for (const [call, reason] of cases) await expect(call()).rejects.toThrow(reason);
+    expect(cluster.members).toEqual(members);
+  }));
+
+test("a change that cannot end is named when the time of the script is up @slow", async () => {
+  const { message } = await failureOf(
+    scenario({ machine: sum, spares: 1, durationMs: 3000 }, async (cluster) => {
+      cluster.hold({ to: cluster.spares[0] as never });
+      await (await cluster.leader()).changeMembers({ add: cluster.spares });
+    }),
+  );
+  expect(message).toMatch(/^stuck: .* still waits for changeMembers\(\+n4\) on n\d/);
+});
+
+test("the leadership goes to the named member, or to any other one @slow", () =>
+  scenario({}, async (cluster) => {
+    const { leader, other } = await rolesIn(cluster);
+    await leader.transferLeadership(other);
+    expect(await cluster.leader()).toBe(other);
+    await other.transferLeadership();
+    expect(await cluster.leader()).not.toBe(other);
+  }));
+
+test("a hold takes only the matching messages, and delivers them in their order @slow", () =>
+  scenario({ machine: sum }, async (cluster) => {
+    const { leader, one, other } = await rolesIn(cluster);
+    const { lastIndex } = one.status();
+    const held = cluster.hold({ from: leader, to: one, type: "AppendEntries" });
+    const none = cluster.hold({ from: other, to: one, type: "AppendEntries" });
+    for (const n of [1, 2, 3]) await leader.propose("add", n);
+    await cluster.advance(5);
+    cluster.heal();
+    expect(one.status().lastIndex).toBe(lastIndex);
+    expect([held.count >= 3, none.count]).toEqual([true, 0]);
+
+    await held.deliver();
+    expect(one.status().lastIndex).toBe(lastIndex + 3);
+    expect(() => held.drop()).toThrow("this hold has ended");
+  }));
+
+test.each([
+  ["is delivered", true],
+  ["is delivered after a restart of its receiver", true],
+  ["is dropped", false],
+  ["meets a cut", false],
+])("a held entry that %s arrives: %s @slow", (fate, arrives) =>
+  scenario({ machine: sum }, async (cluster) => {
+    const { leader, one, other } = await rolesIn(cluster);
+    const { lastIndex } = one.status();
+    const held = cluster.hold({ to: one });
+    await leader.propose("add", 1);
+    for (const member of [leader, other]) await cluster.crash(member);
+    await cluster.advance(10);
+    if (fate.includes("restart")) await cluster.restart(one);
+    if (fate.includes("cut")) cluster.cut(leader, one);
+    if (fate.includes("dropped")) held.drop();
+    else await held.deliver();
+    await cluster.advance(10);
+    expect(one.status().lastIndex > lastIndex).toBe(arrives);
+  }),
+);
+
+test("a hold keeps at most 10,000 messages, and ends with the script @slow", () =>
+  scenario({ machine: sum, members: 7, durationMs: 3_600_000 }, async (cluster) => {
+    const held = cluster.hold();
+    await cluster.until(() => held.count === 10_000);
+    await cluster.advance(2000);
+    expect(held.count).toBe(10_000);
+  }));
+
+test("a hold with a wrong type, member or field is refused @slow", () =>
+  scenario({ machine: sum }, async (cluster) => {
+    const to = await cluster.leader();
+    expect(() => cluster.hold({ type: "Timeout" as never })).toThrow("TimeoutNow");
+    expect(() => cluster.hold({ to: cluster.spares[0] as never })).toThrow("expected a member");
+    expect(() => cluster.hold({ to, from: to })).toThrow("two different members");
+    expect(() => cluster.hold({ too: to } as never)).toThrow("too is not an option");
+  }));
+
+test("a failure lists changes, transfers and holds, in the same way for the same seed @slow", async () => {
+  const run = () =>
+    failureOf(
+      scenario({ machine: sum, spares: 1, seed: 5 }, async (cluster) => {
+        const { leader, one } = await rolesIn(cluster);
+        await leader.changeMembers({ add: cluster.spares });
+        const held = cluster.hold({ type: "TimeoutNow" });
+        await leader.transferLeadership(one).finally(() => held.drop());
+      }),
+    );
+
+  const { message } = await run();
+
+  expect(message).toMatch(
+    /calls changeMembers\(\+n4\)[^]*calls transferLeadership\(n\d\)[^]*message TimeoutNow from[^]*drops \d+ held/,
+  );
+  expect((await run()).message).toBe(message);
+});
+
+test("an invariant gets a copy of the state, and its failure prints the state @slow", async () => {
+  const printed = /^invariant: .*\n {2}state: {2}\{ total: 7 \}\n/;
+  await expect(
+    scenario(
+      {
+        machine: sum,
+        invariant({ state }) {
+          expectTypeOf(state).toEqualTypeOf<{ total: number }>();
+          return (state.total += 100) < 107;
+        },
+      },
+      async (cluster) => {
+        for (const n of [3, 4]) await (await cluster.leader()).propose("add", n);
+      },
+    ),
+  ).rejects.toThrow(printed);
+  await expect(
+    simulate({
+      machine: sum,
+      shrinkRuns: 0,
+      workload: ({ propose }) => propose("add", 7),
+      invariant: ({ state }) => state.total === 0,
+    }),
+  ).rejects.toThrow(/\n {2}state: {2}\{ total: \d+ \}\n/);
+});
+
+test("a failed invariant prints the fields of a class, and the first keys of the store @slow", async () => {
+  await expect(
+    scenario({ machine: () => new Journal(), invariant: () => false }, async (cluster) =>
+      (await cluster.leader()).propose(Buffer.from("x")),
+    ),
+  ).rejects.toThrow("state:  Journal {");
+  await expect(
+    scenario({ invariant: ({ keys }) => !keys.has("a") }, ({ db }) =>
+      db.put("a", "b".repeat(5000)),
+    ),
+  ).rejects.toThrow(/state: {2}Map\(1\) \{ 'a' => 'b{1,2000} \.\.\.\n/);
+});
+
+const withTables = (tables: Tables) => Object.assign(new Journal(), { durable: tables.durable });
+
+test("levelTables is refused before it touches the disk, and the advised memoryTables works @slow", async () => {
+  const folder = "never-created";
+  const machine = () => withTables(levelTables(folder));
+  const refusal = { code: "RAFT_INVALID_OPTION", message: /levelTables.*pass memoryTables\(\)/ };
+  for (const run of [
+    () => scenario({ machine }, () => undefined),
+    () => simulate({ machine, workload: () => undefined }),
+  ]) {
+    const { code, message } = await failureOf(run());
+    expect(code).toBe(refusal.code);
+    expect(message).toMatch(refusal.message);
+  }
+  await scenario({ machine: () => withTables(memoryTables()) }, async (cluster) => {
+    const leader = await cluster.leader();
+    await leader.propose(Buffer.from("x"));
+    await expect(cluster.restart(leader, { machine })).rejects.toThrow(refusal.message);
+  });
+  expect(existsSync(folder)).toBe(false);
+});
+
+test("a database of your own that waits for I/O is blamed instead of the majority @slow", async () => {
+  const durable = {
+    open: () => new Promise<number>(() => undefined),
+    flush: async () => undefined,
+    readNotes: () => [],
+    close: async () => undefined,
+  };
+  const machine = () => Object.assign(new Journal(), { durable });
+  for (const run of [
+    () => scenario({ machine }, (cluster) => cluster.leader()),
+    () =>
+      simulate({
+        machine,
+        members: 1,
+        profile: "calm",
+        shrinkRuns: 0,
+        workload: ({ read }) => read(undefined),
+      }),
+  ])
+    expect((await failureOf(run())).message).toMatch(/hint: +look for a timer or I\/O/);
+});
