@@ -148,8 +148,9 @@ export class Machine {
    */
   parse(name: string, input: unknown): Buffer {
     let command = this.definition.commands.get(name);
-    for (const [at, { commands }] of this.versions)
-      if (at > this.header.version) command ??= commands.get(name);
+    if (command === undefined)
+      for (const [at, { commands }] of this.versions)
+        if (at > this.header.version) command ??= commands.get(name);
     let output = input;
     try {
       if (command?.parse !== undefined) output = command.parse(`the input of ${name}`, input);
@@ -473,7 +474,9 @@ function checkParsed(payload: Uint8Array): Uint8Array {
 export function writesIn(payload: Uint8Array): number {
   if (payload[0] !== MARK.batch.charCodeAt(0)) return 1;
   let count = 0;
-  for (let at = 0; (at = payload.indexOf(MARK.parsed.charCodeAt(0), at + 1)) > 0;) count += 1;
+  const mark = MARK.parsed.charCodeAt(0);
+  // For short commands, a call of `indexOf` for each would take longer.
+  for (let at = 0; at < payload.length; at += 1) if (payload[at] === mark) count += 1;
   return count || 1;
 }
 
