@@ -27,7 +27,7 @@ import type {
   Port,
   RunQuery,
 } from "../protocol/shared-memory.ts";
-import { MAX_ARGUMENTS, type CallOutcome } from "../protocol/machine-calls.ts";
+import { MAX_ARGUMENTS, withoutContext, type CallOutcome } from "../protocol/machine-calls.ts";
 import { mayAnswer, RELEASE_KEY, type ReleaseRecord } from "../protocol/releases.ts";
 import { keyIn, tablesIn, type Machine, type QueryTable } from "../protocol/define-machine.ts";
 import { fromStored, isKey, lengthOf, toStored, type StoredValue } from "../protocol/values.ts";
@@ -327,7 +327,8 @@ export class InProcessReads implements Shortcuts {
         Reflect.set(table, index.name, { get: stop, range: stop, scan: stop });
     }
     try {
-      const result = query(context as never, ...(call.arguments.map(dataOf) as never[]));
+      const given = call.arguments.map(dataOf) as never[];
+      const result = withoutContext(() => query(context as never, ...given));
       if (isPromise(result)) {
         this.#asynchronous.add(query);
         // It has no further reads, so it may fail.

@@ -1,5 +1,6 @@
 /** A machine for the tests of queries in the caller's thread. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { setTimeout } from "node:timers/promises";
 import { z } from "zod";
 import { defineMachine, table } from "../../../src/index.ts";
@@ -9,7 +10,12 @@ const book = z.object({ shelf: z.string(), copies: z.number() });
 /** Number of large rows that `greedy` has got in this thread. */
 export const greed = { rows: 0 };
 
-function block(ms: number): void {
+export const tenant = new AsyncLocalStorage<string>();
+
+/** Number of the runs of `limited` that are open in the caller, and what they call before they read. */
+export const limiter = { taken: 0, onTaken: async (): Promise<unknown> => undefined };
+
+export function block(ms: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
 }
 
@@ -90,6 +96,42 @@ export function libraryIn(place: string) {
       },
       /** Has a bug that only the row that does not fit shows. */
       buggy: ({ books }) => books.get("bad")?.copies.toFixed(),
+      tenantNow: ({ books }) => ({
+        place,
+        has: books.has("0"),
+        tenants: [tenant.getStore() ?? ""],
+      }),
+      async tenantLater({ books }) {
+        const before = tenant.getStore();
+        await books.range();
+        return { place, tenants: [before ?? "", tenant.getStore() ?? ""] };
+      },
+      /** Each branch takes a place in the limiter. Only the first branch is awaited at once. */
+      async limited({ books }) {
+        if (place !== "caller") return place;
+        const reads = [
+          () => books.range(),
+          () => books.byShelf.range(),
+          () => books.scan().next(),
+          () => books.byShelf.scan().next(),
+        ];
+        const taken = limiter.onTaken();
+        const branches = reads.map(async (read) => {
+          limiter.taken += 1;
+          try {
+            await taken;
+            await read();
+          } finally {
+            limiter.taken -= 1;
+          }
+        });
+        for (const branch of branches) await branch;
+        return place;
+      },
+      many({ books }, first: number, count: number) {
+        const rows = Array.from({ length: count }, (_, n) => books.get(`${first + n}`));
+        return { place, found: rows.filter(Boolean).length };
+      },
       async long({ books }, ms: number) {
         await setTimeout(ms);
         return books.has("0");

@@ -10,7 +10,7 @@ import { connect, type Client, type EmbedOptions } from "../../../src/index.ts";
 import { codeOf } from "../../../src/raft/errors.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
-import { greed, library, libraryIn } from "./books.ts";
+import { greed, library, libraryIn, limiter, tenant } from "./books.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
 import { makeLeader } from "../../support/leadership.ts";
 
@@ -27,9 +27,9 @@ async function open(options: EmbedOptions = {}) {
 
 /** Repeats a query until it has run in the caller's thread. */
 async function inCaller<Answer extends { place: string }>(query: () => Promise<Answer>) {
-  for (let left = 1000; ; left -= 1) {
+  for (const end = performance.now() + PATIENCE_MS; ;) {
     const answer = await query();
-    if (answer.place === "caller" || left === 0) return answer;
+    if (answer.place === "caller" || performance.now() > end) return answer;
   }
 }
 
@@ -179,6 +179,59 @@ test("store rule 400: a query whose result the caller drops reads a limited amou
   expect.soft(greed.rows).toBe(Math.floor(2 ** 24 / 500_000));
   expect(logger.text.match(/library.buggy has thrown/g)).toHaveLength(1);
 });
+
+test.each<[string, EmbedOptions, string]>([
+  ["in the caller", IN_THREAD, "linearizable"],
+  ["in the caller, with a read lease", IN_THREAD, "lease"],
+  ["in the caller of a member without a thread", {}, "linearizable"],
+  ["on a member without a thread", {}, "local"],
+])("store rule 403: a query sees no caller's context %s", async (_, options, consistency) => {
+  const db = await tenant.run("first", () => open(options));
+  const queries = db.use(mine, { consistency: consistency as "local" });
+  await queries.add(1);
+  const [seen, places] = [new Set<string>(), new Set<string>()];
+  const request = async (): Promise<void> => {
+    const own = tenant.getStore();
+    for (let round = 0; round < 200; round += 1) {
+      const { place, tenants } = await (round % 2 ? queries.tenantNow() : queries.tenantLater());
+      for (const each of tenants) seen.add(each);
+      places.add(place);
+    }
+    expect(tenant.getStore()).toBe(own);
+  };
+
+  await Promise.all(Array.from({ length: 8 }, (_each, n) => tenant.run(`t${n}`, request)));
+
+  expect([...seen]).toEqual([""]);
+  expect(places).toContain(consistency === "local" ? "member" : "caller");
+});
+
+test.each(["a flush", "its signal", "the end of the member"])(
+  "store rule 404: each read of a query settles if %s drops the query, and the service goes on",
+  async (cause) => {
+    const db = await open(OFTEN);
+    await db.use(mine).add(150);
+    await inCaller(db.use(mine).total);
+    const [fatal, stop] = [fatalErrors(), new AbortController()];
+    // The listeners of many services end the process.
+    process.on("unhandledRejection", (error) => process.emit("uncaughtException", error as Error));
+    let hasRun = false;
+    limiter.taken = 0;
+    limiter.onTaken = async () => {
+      hasRun = true;
+      if (cause === "its signal") return stop.abort();
+      if (cause !== "a flush") return await db.close();
+      for (let round = 0; round < 60; round += 1) await db.use(mine).lend(round);
+    };
+
+    const place = await db.use(mine, { signal: stop.signal }).limited().catch(codeOf);
+
+    expect([hasRun, place]).toEqual([true, expect.stringMatching(/member|ABORTED|STOPPED/)]);
+    await expect.poll(() => limiter.taken).toBe(0);
+    await setImmediate();
+    expect(fatal).toEqual([]);
+  },
+);
 
 test("store rule 401: the member heals damage that a query has found", async () => {
   const [data, logger] = [await temporaryFolder(), new Lines()];

@@ -1,5 +1,6 @@
 /** `testCluster`, as the tests of a service use it. */
 
+import { AsyncLocalStorage } from "node:async_hooks";
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { setTimeout as realSleep } from "node:timers/promises";
@@ -346,4 +347,42 @@ test("deploy runs two versions side by side, and calls take no time (store rule 
   await expect(db.deploy([old, next])).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
   await db.deploy([old]);
   expect(await db.use(old).total()).toMatchObject({ code: "old" });
+});
+
+test("store rule 403: commands and queries in a test cluster see no caller's context", async () => {
+  const tenant = new AsyncLocalStorage<string>();
+  const look = () => tenant.getStore() ?? "none";
+  const machine = defineMachine("tenants", {
+    tables: { rows: table<number>() },
+    commands: { write: look },
+    queries: { now: look, later: ({ rows }) => rows.range().then(look) },
+  });
+  await using db = await tenant.run("first", () => testCluster({ machines: [machine] }));
+  const calls = db.use(machine);
+
+  const seen = await tenant.run("ann", () =>
+    Promise.all([calls.write(), calls.now(), calls.later()]),
+  );
+
+  expect(seen).toEqual(["none", "none", "none"]);
+});
+
+test("store rule 403: a query sees no context if a request has loaded the library @slow", async () => {
+  const script = `
+    const tenant = new (require("node:async_hooks").AsyncLocalStorage)();
+    tenant.run("ann", async () => {
+      const [{ defineMachine }, { testCluster }] = [require("quorate"), require("quorate/testing")];
+      const machine = defineMachine("tenants", { queries: { look: () => tenant.getStore() ?? "none" } });
+      const db = await testCluster({ machines: [machine] });
+      console.log(await db.use(machine).look(), tenant.getStore());
+      await db.close();
+    });`;
+
+  const { stdout } = await promisify(execFile)(process.execPath, [
+    "--input-type=commonjs",
+    "-e",
+    script,
+  ]);
+
+  expect(stdout).toBe("none ann\n");
 });

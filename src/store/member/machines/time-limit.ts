@@ -8,6 +8,7 @@ import { rejection } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { isObject } from "../../../raft/util/check-options.ts";
+import { withoutContext } from "../../protocol/machine-calls.ts";
 
 /**
  * Calls `run`, which calls `onDone` after each task. After `timeoutMs`, it may interrupt `run` and throw an error with the code
@@ -210,7 +211,8 @@ export class TimeLimit {
     const turnStartedAt = clock.now();
     this.#turnCpuMs = cpuMs();
     try {
-      if (this.#runCommands(runAll, TURN_MS + this.#limitMs + GRACE_MS) === "excused")
+      const timeoutMs = TURN_MS + this.#limitMs + GRACE_MS;
+      if (withoutContext(() => this.#runCommands(runAll, timeoutMs)) === "excused")
         running = undefined;
     } catch (error) {
       if (!isObject(error) || error["code"] !== "ERR_SCRIPT_EXECUTION_TIMEOUT") throw error;
