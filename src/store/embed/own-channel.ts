@@ -22,17 +22,19 @@ export interface OwnClient {
   readonly logger: Logger;
   /** Whether the member has a thread of its own. */
   readonly thread: boolean;
+  readonly queriesInCaller: boolean;
 }
 
 /** Calls `run` with a new channel for one run of the member. If the member has a thread, `run` must not settle before its end. */
 export async function withOwnChannel(
-  { reads, logger, thread }: OwnClient,
+  { reads, logger, thread, queriesInCaller }: OwnClient,
   hasMachines: boolean,
   run: (channel: OwnChannel) => Promise<void>,
 ): Promise<void> {
   const memory = new SharedArrayBuffer(BOARD_BYTES);
   const { port1, port2 } = new MessageChannel();
-  const { store, queries } = hasMachines ? (await import("./query-host.ts")).queryHost(logger) : {};
+  const { store, queries } =
+    hasMachines && queriesInCaller ? (await import("./query-host.ts")).queryHost(logger) : {};
   const orders = store && thread ? new MessageChannel() : undefined;
   if (orders !== undefined) store?.listen(orders.port1);
   let detach: (() => void) | undefined;

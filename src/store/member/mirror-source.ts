@@ -23,6 +23,8 @@ export interface MirrorAnswer {
   readonly overdue: ReadonlySet<string> | undefined;
   /** Missing if it is the same as in the last answer. */
   readonly setup: Setup | undefined;
+  /** How many queries the member has run since its start, and how many of their reads were slow. */
+  readonly pace: Readonly<Record<"queries" | "slowReads", number>>;
 }
 
 export interface Setup {
@@ -61,7 +63,7 @@ export class MirrorSource {
   answer(
     { message, member, board }: MirrorQuery,
     keys: Keys,
-    overdue: MirrorAnswer["overdue"],
+    known: Pick<MirrorAnswer, "overdue" | "pace">,
   ): MirrorAnswer | undefined {
     const { tables, machines, commandTimeoutMs, isHeld, countsOf } = this.#parts;
     if (message.type === "damage") this.#feed?.onDamage(message.text, message.writes);
@@ -81,6 +83,6 @@ export class MirrorSource {
     const [sent, queries] = [this.#sent, isHeld() ? NONE : this.#queries];
     const isSame = sent?.record === record && sent.indexes === indexes && sent.queries === queries;
     this.#sent = { record, indexes, queries, commandTimeoutMs };
-    return { update, overdue, setup: isSame && !update.isFirst ? undefined : this.#sent };
+    return { update, ...known, setup: isSame && !update.isFirst ? undefined : this.#sent };
   }
 }

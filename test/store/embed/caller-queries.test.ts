@@ -8,9 +8,10 @@ import { inspect } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { connect, type Client, type EmbedOptions } from "../../../src/index.ts";
 import { codeOf } from "../../../src/raft/errors.ts";
+import { LevelHost } from "../../../src/raft/tables/level-host.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
-import { greed, library, libraryIn, limiter, tenant } from "./books.ts";
+import { block, greed, library, libraryIn, limiter, tenant } from "./books.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
 import { makeLeader } from "../../support/leadership.ts";
 
@@ -232,6 +233,53 @@ test.each(["a flush", "its signal", "the end of the member"])(
     expect(fatal).toEqual([]);
   },
 );
+
+/** Lets each read of a book from this store take `disk.ms`, and counts those that are delayed. */
+function slowDown({ prototype }: typeof LevelHost | typeof LevelTableStore, disk: { ms: number }) {
+  const [get, delayed] = [Reflect.get(prototype, "get"), { reads: 0 }];
+  prototype.get = function (key: string) {
+    if (disk.ms > 0 && key.includes("books")) [delayed.reads] = [delayed.reads + 1, block(disk.ms)];
+    return get.call(this, key);
+  };
+  onTestFinished(() => void (prototype.get = get));
+  return delayed;
+}
+
+test.each([
+  [60, 1],
+  [10, 6],
+])(
+  "store rule 405: if a read takes %d ms, the caller waits for at most %d, until the disk is fast again",
+  async (ms, most) => {
+    const options = { ...OFTEN, data: await temporaryFolder(), commandTimeoutMs: PATIENCE_MS };
+    const first = await open(options);
+    await first.use(mine).add(450);
+    for (let n = 0; n < 30; n += 1) await first.put("other", n);
+    await first.close();
+    const [db, disk] = [await open(options), { ms: 0 }];
+    const [ofCaller, ofMember] = [slowDown(LevelHost, disk), slowDown(LevelTableStore, disk)];
+    await inCaller(db.use(mine).total);
+
+    disk.ms = ms;
+    // These take several times as long as the caller waits before it asks for the pace.
+    for (let at = 0; ms * at < 3500; at += 7)
+      expect(await db.use(mine).many(at, 7)).toEqual({ place: "member", found: 7 });
+
+    expect(ofCaller.reads).toBeLessThanOrEqual(most);
+    expect(ofMember.reads).toBeGreaterThan(50);
+    disk.ms = 0;
+    expect(await inCaller(() => db.use(mine).many(440, 7))).toEqual({ place: "caller", found: 7 });
+  },
+);
+
+test("store rule 405: with queriesInCaller: false, the member runs all queries", async () => {
+  const db = await open({ ...IN_THREAD, queriesInCaller: false });
+  await db.use(mine).add(1);
+
+  for (const consistency of ["linearizable", "lease"] as const)
+    for (let round = 0; round < 200; round += 1)
+      expect(await db.use(mine, { consistency }).one("0")).toMatchObject({ place: "member" });
+});
 
 test("store rule 401: the member heals damage that a query has found", async () => {
   const [data, logger] = [await temporaryFolder(), new Lines()];

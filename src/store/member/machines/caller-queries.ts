@@ -5,9 +5,11 @@
  * Before a query runs, the member confirms a read with the leader, and sends the changes that are not in its database yet. Queries that
  * begin together share that request. They pass the same `QueryRunner` as on a member, so they have the same limits and errors. If anything
  * is in the way, such as a flush, an overdue key or an incomplete index, the result is dropped and a member runs the query.
+ *
+ * The read of a row blocks this thread. So after a slow one, the member runs all queries until its own reads are fast.
  */
 
-import { isRaftError } from "../../../raft/errors.ts";
+import { isRaftError, rejection } from "../../../raft/errors.ts";
 import { DeadlineTimer } from "../../../raft/util/scope.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
@@ -29,7 +31,7 @@ import { prefixIn } from "../../protocol/values.ts";
 import { ENTRIES_TABLE, ROWS_TABLE, withEntries } from "../../state/indexes.ts";
 import { versionedValueCodec } from "../../state/record-codecs.ts";
 import type { MirrorAnswer, Setup } from "../mirror-source.ts";
-import { Views } from "../views.ts";
+import { ReadTimer, Views } from "../views.ts";
 import { QueryRunner, type Asked } from "./query-runner.ts";
 import { TimeLimit } from "./time-limit.ts";
 
@@ -38,6 +40,12 @@ const IDLE_MS = 30_000;
 
 /** A query is rare if the last one was more than this many milliseconds ago. Catching up would then cost more than it saves. */
 const RARE_MS = 1000;
+
+/** While the disk is slow, the member is asked for its pace at most once in this many milliseconds. */
+const PACE_MS = 1000;
+
+/** The disk counts as fast again when the member has run this many queries without a slow read. */
+const FAST_QUERIES = 20;
 
 /** The caller's own time limit ends a query that waits for its turn. */
 const PATIENT = { since: 0, patienceMs: Infinity };
@@ -64,6 +72,8 @@ export class CallerQueries implements OwnQueries {
   #last: Promise<unknown> = Promise.resolve();
   #next: { isLease: boolean; readonly run: Promise<RunQuery | undefined> } | undefined;
   #askedAt = -Infinity;
+  /** Set while the disk is slow. `since` is the pace of the member after its last slow read. */
+  #slow: { since?: MirrorAnswer["pace"] } | undefined;
   /** The calls that the member has yet to count. */
   readonly #counted: CountedCall[] = [];
 
@@ -73,8 +83,16 @@ export class CallerQueries implements OwnQueries {
     const { store, clock, bounds } = parts;
     this.#link = link;
     this.#parts = parts;
+    const timer = new ReadTimer(clock);
+    const get = (key: string): Uint8Array | undefined => {
+      if (this.#slow !== undefined) throw rejection("RAFT_ABORTED", "the disk is slow");
+      const before = timer.slowReads;
+      const record = timer.time(() => store.get(key));
+      if (timer.slowReads > before) this.#slow = {};
+      return record;
+    };
     this.#mirror = new Mirror({
-      store,
+      store: { get, pages: (keys) => store.pages(keys) },
       bounds,
       writes: () => link.board.writes,
       onOutdated: () => this.#views.outdate(),
@@ -89,6 +107,11 @@ export class CallerQueries implements OwnQueries {
   }
 
   prepare(isLease: boolean): Promise<RunQuery | undefined> {
+    if (this.#slow !== undefined) {
+      // Only one query waits for the pace.
+      const isDue = this.#parts.clock.now() >= this.#askedAt + PACE_MS;
+      if (!isDue || this.#next !== undefined) return Promise.resolve(undefined);
+    }
     if (this.#next === undefined) {
       // The answers of one turn of the event loop often lead to several new queries.
       const run = this.#last
@@ -121,7 +144,11 @@ export class CallerQueries implements OwnQueries {
     this.#askedAt = now;
     const answer = await this.#link.request({ type: "update", after, isRare }, consistency);
     if (answer === undefined) return undefined;
-    const { update, overdue, setup = this.#setup } = answer as MirrorAnswer;
+    const { update, overdue, pace, setup = this.#setup } = answer as MirrorAnswer;
+    const since = this.#slow?.since;
+    if (this.#slow !== undefined && since?.slowReads !== pace.slowReads) this.#slow.since = pace;
+    else if (since !== undefined && pace.queries >= since.queries + FAST_QUERIES)
+      this.#slow = undefined;
     // The changes were dropped in the meantime.
     if (!update.isFirst && this.#mirror.last === undefined) return undefined;
     if (!this.#mirror.isContinuedBy(update)) this.#views.outdate();
@@ -133,7 +160,7 @@ export class CallerQueries implements OwnQueries {
     return async (machine, target, reader) => {
       const isAllowed =
         setup.queries.has(callName(target)) && mayAnswer(setup.record, machine, target.name);
-      if (!isAllowed || last !== this.#mirror.last) return undefined;
+      if (!isAllowed || last !== this.#mirror.last || this.#slow !== undefined) return undefined;
       try {
         return await this.#run({ machine, target, reader }, setup, overdue);
       } catch (error) {
