@@ -31,7 +31,7 @@ export class SimulationError extends Error {
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`, or its check returned `false`.
    * - `"scenario"`: the script of a scenario threw the `cause`. `"stuck"`: the script does not end.
    * - `"state"`: the state has a value that a snapshot would change, or a command has refused after a change.
-   * - `"read"`: a read, `query` or `whileLeading` of a definition has changed the state.
+   * - `"read"`: a read, `query` or `whileLeading` of a definition has changed the state. Or a query of a machine gave two answers for one state.
    * - `"exception"`: a command, `upgrade` or `whileLeading` of a definition has thrown the `cause`.
    * - `"version"`: a command has another meaning in the next version of a definition.
    * - `"endless"`: a call of the workload, a handler or a command does not end.

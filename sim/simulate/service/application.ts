@@ -9,7 +9,7 @@ import { runWithTimeLimit } from "../../../src/store/member/machines/time-limit.
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
-import { withTimeAndRandom } from "../../../src/store/testing/replaced-globals.ts";
+import { askingTwice, withTimeAndRandom } from "../../../src/store/testing/replaced-globals.ts";
 import { isObject } from "../../../src/raft/util/check-options.ts";
 import type {
   Application,
@@ -112,6 +112,7 @@ export class JobsApplication implements Application {
       clock,
       tables: store === undefined ? memoryTables() : durableTables(store, clock),
       machines: isNew ? deploy : machines,
+      checkQuery: askingTwice((text) => this.#ghost?.report("read", text, undefined)),
       runCommands: (run) =>
         withTimeAndRandom(
           () => clock.wallTime(),

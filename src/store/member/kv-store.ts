@@ -34,7 +34,7 @@ import { storeRights } from "./command-roles.ts";
 import { CallCounts } from "./machines/call-counts.ts";
 import { CommandRunner } from "./machines/command-runner.ts";
 import { IndexSteps } from "./releases/index-steps.ts";
-import type { Runner } from "./machines/context.ts";
+import type { CheckQuery, Runner } from "./machines/context.ts";
 import { queryFor, QueryRunner } from "./machines/query-runner.ts";
 import { runWithTimeLimit, TimeLimit, type RunCommands } from "./machines/time-limit.ts";
 import { MirrorSource } from "./mirror-source.ts";
@@ -71,6 +71,8 @@ export interface StoreOptions extends ServerOptions {
    * @internal
    */
   readonly runCommands?: RunCommands | undefined;
+  /** Lets a test run each query twice. @internal */
+  readonly checkQuery?: CheckQuery | undefined;
 }
 
 const rules = {
@@ -79,6 +81,7 @@ const rules = {
   commandTimeoutMs: integer(1, 60_000),
   watchHistoryBytes: integer(2 ** 20, 2 ** 30),
   runCommands: anyFunction,
+  checkQuery: anyFunction,
 };
 
 /** The options `stateMachine`, `onClient` and `whileLeading` of `RaftNode.start`. Use the store through a client, not through the node. */
@@ -108,6 +111,7 @@ export function storeOfBuild(
     machines = [],
     commandTimeoutMs = 200,
     runCommands = runWithTimeLimit,
+    checkQuery,
     watchHistoryBytes: historyBytes,
     ...server
   } = options;
@@ -121,7 +125,7 @@ export function storeOfBuild(
   const own = new OwnRelease([...byName.values()], machine.releases, clock);
   const rollout = new Rollout(own, machine);
   const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
-  const code = { machines: byName, clock, timeLimit, rollout, bounds };
+  const code = { machines: byName, clock, timeLimit, rollout, bounds, checkQuery };
   const migrations = new MigrationSteps(code, machine.releases, machine.indexes);
   machine.keptIndexes = own.keptIndexes;
   machine.rollout = rollout;

@@ -23,7 +23,7 @@ import {
   withOptions,
   type Rules,
 } from "../../raft/util/check-options.ts";
-import { withTimeAndRandom, wrapUuids } from "./replaced-globals.ts";
+import { askingTwice, withTimeAndRandom, wrapUuids } from "./replaced-globals.ts";
 import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
 import { MEMBERS, TestMembers } from "./test-members.ts";
 
@@ -137,6 +137,7 @@ class World {
       machines,
       commandTimeoutMs,
       runCommands,
+      checkQuery: askingTwice(),
     });
     this.#handlerWaitMs = handlerWaitMs;
   }

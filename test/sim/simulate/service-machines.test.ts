@@ -232,3 +232,18 @@ test("simulate with deploy finds a deployment that loses writes, and passes it w
   expect(message).toContain("the total has fallen");
   await simulate({ ...deploymentOf(1), seed, runs: 2 });
 });
+
+test("a query that reads the clock is found, even if the workload ignores errors @slow", async () => {
+  const dated = defineMachine("dated", { queries: { today: () => new Date().toDateString() } });
+
+  const running = simulate({
+    ...SHORT,
+    machines: [dated],
+    workload: ({ db }) => db.use(dated).today().catch(String),
+  });
+
+  await expect(running).rejects.toMatchObject({
+    property: "read",
+    message: expect.stringContaining("dated.today gave two answers"),
+  });
+});

@@ -386,3 +386,26 @@ test("store rule 403: a query sees no context if a request has loaded the librar
 
   expect(stdout).toBe("none ann\n");
 });
+
+test("store rule 403: a test cluster fails a query that depends on more than its arguments and tables", async () => {
+  let runs = 0;
+  const machine = defineMachine("moody", {
+    tables: { rows: table<number>() },
+    queries: {
+      counter: () => (runs += 1),
+      later: ({ rows }) => rows.range().then(() => (runs += 1)),
+      random: () => Math.random(),
+      today: () => new Date().toDateString(),
+      expiring() {
+        if (Date.now() > now.getTime() + DAY) throw new Error("expired");
+      },
+    },
+  });
+  await using db = await testCluster({ machines: [machine], now });
+
+  for (const [name, query] of Object.entries(db.use(machine)))
+    await expect(query()).rejects.toMatchObject({
+      code: "RAFT_QUERY_FAILED",
+      message: expect.stringContaining(`moody.${name} gave two answers`),
+    });
+});

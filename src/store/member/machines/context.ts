@@ -3,10 +3,19 @@
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { ClientHost } from "../../../raft/server/server.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
+import type { OwnOutcome } from "../../protocol/shared-memory.ts";
+import type { Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreQuery } from "../state-machine.ts";
 import type { Machine } from "../../protocol/define-machine.ts";
 import type { Rollout } from "../releases/rollout.ts";
 import type { TimeLimit } from "./time-limit.ts";
+
+/** Runs the query `name` in a test. Each call of `ask` runs it with the given code, on the same state. */
+export type CheckQuery = (
+  machine: Machine,
+  name: string,
+  ask: (code: Machine) => Promise<OwnOutcome | Wait>,
+) => Promise<OwnOutcome | Wait>;
 
 export interface Runner {
   readonly host: ClientHost<StoreQuery>;
@@ -16,4 +25,5 @@ export interface Runner {
   readonly clock: Clock;
   readonly timeLimit: TimeLimit;
   readonly bounds: StoreBounds;
+  readonly checkQuery?: CheckQuery | undefined;
 }
