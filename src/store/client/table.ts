@@ -24,7 +24,13 @@ import { lastMigrationOf, lenientReader, parserOf, rowToStore } from "../protoco
 import type { ReadRow, RowType } from "../protocol/rows.ts";
 import { isKey, sameValue, type StoredValue } from "../protocol/values.ts";
 import { loadCache, type Cache } from "./cache.ts";
-import { withLifetime, type GetResult, type plainPuts, type StoreCalls } from "./calls.ts";
+import {
+  runningStep,
+  withLifetime,
+  type GetResult,
+  type plainPuts,
+  type StoreCalls,
+} from "./calls.ts";
 import {
   changeFrom,
   putRules,
@@ -110,7 +116,11 @@ export class Table<Value, Input = Value> {
   ) {
     this.name = type.prefix.slice(0, -1);
     this.rowType = type;
-    this.#read = lenientReader(type, logger);
+    const read = lenientReader(type, logger);
+    this.#read = (key, value, migration) => {
+      runningStep.getStore()?.onRead(type);
+      return read(key, value, migration);
+    };
     this.#prefix = type.prefix;
     this.#keys = keys;
     this.#calls = calls;
@@ -149,6 +159,7 @@ export class Table<Value, Input = Value> {
   /** Sets the value of a key, like `Client.put`. */
   async put(key: string, value: Input, options?: PutOptions): Promise<WriteResult<Value>> {
     const full = keyIn(this.#prefix, key);
+    runningStep.getStore()?.beforePut(this.rowType);
     if (
       options === undefined &&
       (this.#store.tracing.tracer ?? this.#store.admission) === undefined
@@ -182,6 +193,7 @@ export class Table<Value, Input = Value> {
     value: Input | undefined,
     options?: PutOptions,
   ): Promise<WriteResult<Value>> {
+    if (value !== undefined) runningStep.getStore()?.beforePut(this.rowType);
     const fields = { key: keyIn(this.#prefix, key), expected, value, ...changeFrom(options) };
     const operation = this.#encoded({ type: "compare-and-set", ...fields });
     const migrates = Boolean(lastMigrationOf(this.rowType));

@@ -20,7 +20,7 @@ import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import { fromStored, prefixIn, type PlainValue, type Writable } from "../protocol/values.ts";
-import { refusedJobError, isErrorStatus, refusalError } from "./calls.ts";
+import { refusedJobError, isErrorStatus, refusalError, runningStep } from "./calls.ts";
 import type { Convert, GetResult, StoreCalls } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
 import {
@@ -140,6 +140,7 @@ export class CollectedWrites implements TransactionWrites {
       put: (given, value, expiry = {}) => {
         checkOptions(expiry, expiryRules);
         const key = keyIn(rowType.prefix, given);
+        runningStep.getStore()?.beforePut(rowType);
         const migration = lastMigrationOf(rowType);
         const put = { type: "put", key, value, migration, ...expiryIn(expiry) } as const;
         this.#add(storedOperation(put, (data) => rowToStore(rowType, key, data)));
@@ -383,7 +384,10 @@ class Attempt {
         get: async (key) =>
           this.#get(
             keyIn(table.rowType.prefix, key),
-            (value, migration) => readRow(table.rowType, key, value, migration) as Value,
+            (value, migration) => {
+              runningStep.getStore()?.onRead(table.rowType);
+              return readRow(table.rowType, key, value, migration) as Value;
+            },
             lastMigrationOf(table.rowType),
           ),
       }),

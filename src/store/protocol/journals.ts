@@ -40,6 +40,8 @@ export const childRule = commandIn({ enqueue: jobOperations.enqueue });
 
 const kindRule = oneOf("step", "undo", "revert", "sleep", "receive", "child");
 
+const tablesRule = optional(arrayOf(fields({ prefix: textUpTo(256), migrations: integer(0) })));
+
 const entryRules = {
   kind: kindRule,
   /** The name, followed by `#2`, `#3` and so on if it is repeated. */
@@ -79,7 +81,9 @@ const entryRules = {
   /** The job of a child that starts or is cancelled. */
   child: optional(fields({ queue: queueRule, id: jobIdRule, hasUndo: optional(trueOrFalse) })),
   /** For a step that can be undone: the tables that its `tx` has used, with their numbers of migrations in its code. */
-  tables: optional(arrayOf(fields({ prefix: textUpTo(256), migrations: integer(0) }))),
+  tables: tablesRule,
+  /** For a step with a result: the tables that it has read, in the same form. */
+  reads: tablesRule,
   /** The job that the members must add as a child. They do not store this field. */
   job: optional(childRule),
 };
@@ -201,11 +205,12 @@ export function bytesOfEntry({
   trace = "",
   child,
   tables,
+  reads,
   job,
 }: Omit<NewEntry, "kind" | "type"> & Partial<Pick<SignalEntry, "id" | "trace">>): number {
   const ofError = error === undefined ? 0 : Buffer.byteLength(Object.values(error).join(""));
-  const ofNames =
-    name.length + (signals?.join().length ?? 0) + (JSON.stringify(tables)?.length ?? 0);
+  const ofTables = (JSON.stringify(tables)?.length ?? 0) + (JSON.stringify(reads)?.length ?? 0);
+  const ofNames = name.length + (signals?.join().length ?? 0) + ofTables;
   const ofChild = child === undefined ? 0 : child.queue.length + child.id.length;
   const ofJob = job === undefined ? 0 : Buffer.byteLength(`${job.data}${job.key}${job.group}`);
   return (

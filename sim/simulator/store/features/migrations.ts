@@ -5,12 +5,16 @@
  * `rows-migrated-once`: each stored row has this worth in the unit of the migrations that it has passed. `reads-migrated-once`: each typed read gives it in the unit of its
  * code. `complete-migration`: when a pass is done, exactly the rows that it lists as failed are old. `migration-keeps-lifetime`: a migrated row keeps its lifetime.
  * `canary-never-migrates`: a canary begins no migration.
+ *
+ * Workflows write back what an earlier step has read. That must not break `rows-migrated-once`. `fitting-code-runs`: the write is only refused if
+ * the two steps have different migrations.
  */
 
 import type { RaftError } from "../../../../src/raft/errors.ts";
 import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
+import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
 import { defineMachine, table } from "../../../../src/store/protocol/define-machine.ts";
 import type { Machine } from "../../../../src/store/protocol/define-machine.ts";
 import { migrationMarkOf, releaseOf } from "../../../../src/store/protocol/releases.ts";
@@ -45,6 +49,9 @@ const CANARY = 9;
 
 /** The `key` of the program that uses the rows without their table. */
 const UNTYPED = 4;
+
+/** The `key` of the program that runs workflows without migrations. The next two keys have one and two migrations. */
+const SLEEPER = 10;
 
 /** No fault causes these errors. */
 const UNEXPECTED = [undefined, "RAFT_INTERNAL", "RAFT_COMMAND_FAILED", "RAFT_INVALID_COMMAND"];
@@ -81,7 +88,9 @@ export const migrations: Feature = {
   type: "migration",
   plan: withMigrations,
   program: (process) =>
-    (({ [FORGER]: forge, [UNTYPED]: rewrite })[process.variant] ?? trade)(process),
+    process.variant >= SLEEPER && process.variant <= SLEEPER + 2
+      ? writeBack(process)
+      : ({ [FORGER]: forge, [UNTYPED]: rewrite }[process.variant] ?? trade)(process),
   checks: [MigrationChecks, PurseChecks],
 };
 
@@ -161,12 +170,14 @@ function withMigrations(given: Schedule): Schedule {
   const { operations, durationMs, seed, limits } = schedule;
   const firstId = Math.max(0, ...operations.map(({ id }) => id)) + 1;
   const program = { type: "migration", atMs: 0, client: 0, deadlineMs: durationMs };
+  const hasSleepers = schedule.profile === "releases" && [7, 11, 15].includes(seed % 32);
+  const sleepers = hasSleepers ? [SLEEPER, SLEEPER + 1, SLEEPER + 2] : [];
   return {
     ...schedule,
     limits: { indexRows: new Rng(seed, "generate migrations").pick([2, 8, 15]), ...limits },
     operations: [
       ...operations,
-      ...[0, 1, 2, ...(hasExtras(schedule) ? [UNTYPED] : [])].map((key) => ({
+      ...[0, 1, 2, ...(hasExtras(schedule) ? [UNTYPED] : []), ...sleepers].map((key) => ({
         ...program,
         key,
         id: firstId + key,
@@ -232,6 +243,40 @@ async function* rewrite({
         }, options);
     await Promise.all([call.catch(ignoreFault), pause(clock, rng.below(30), ending)]);
   }
+  return says("ends");
+}
+
+/** Runs workflows that read a row, sleep, and write it back. */
+async function* writeBack(process: Process): AsyncGenerator<Step, Step> {
+  const { store, clock, rng, ending, timeoutMs, note } = process;
+  const level = process.variant - SLEEPER;
+  const [coins, queue] = [store.table(mintOf(clock, level), "coins"), store.queue("_sleepers")];
+  const handler = workflow(async (_, flow) => {
+    const read = await flow.step("read", async () => {
+      const { value } = await coins.get("m", { timeoutMs: 600 });
+      return { level, amount: value ?? worthAt(level), hasRow: value !== undefined };
+    });
+    if (!read.hasRow) return;
+    await flow.sleep("rest", 1200);
+    await flow.step("write", ({ tx }) => {
+      try {
+        tx.table(coins).put("n", read.amount);
+      } catch {
+        const text = `may not write with ${level} migrations what it has read with ${read.level}`;
+        note(read.level === level ? broken("fitting-code-runs", text) : says(text));
+      }
+    });
+  });
+  const options = { signal: ending, graceMs: 0, concurrency: 4, wrapsWorkflow: true };
+  const calls: Promise<unknown>[] = [
+    queue.work(withoutFrames(handler), options).catch(ignoreFault),
+  ];
+  yield says("begins");
+  for (const deadline = clock.now() + timeoutMs; clock.now() < deadline && !ending.aborted;) {
+    calls.push(queue.enqueue(0, { timeoutMs: 600 }).catch(ignoreFault));
+    await pause(clock, rng.below(1500), ending);
+  }
+  await Promise.all(calls);
   return says("ends");
 }
 

@@ -55,6 +55,8 @@ export class Journal {
   readonly outcomes: Map<string, Unread<OutcomeEntry>> = new Map();
   /** The steps, children and waits that a replay must ask for, by their keys, in the order of their first entries. */
   readonly calls: Map<string, Label> = new Map();
+  /** The first step whose result can have rows of a table with a number of migrations, by that number and the prefix. */
+  readonly reads: Map<string, { step: string; prefix: string; migrations: number }> = new Map();
   readonly #histories = new Map<string, History>();
   /** The unread signals of each name, the oldest first. */
   readonly #inbox = new Map<string, Unread[]>();
@@ -71,6 +73,10 @@ export class Journal {
     this.recorded += 1;
     if (isCounted(entry)) this.counted += 1;
     this.recordedAt = entry.time;
+    for (const read of entry.reads ?? []) {
+      const key = `${read.migrations} ${read.prefix}`;
+      if (!this.reads.has(key)) this.reads.set(key, { step: entry.name, ...read });
+    }
     const takes = entry.kind === "receive" && entry.value !== undefined;
     const taken = takes
       ? this.#unread(entry.signals?.[0] ?? givenNameOf(entry)).shift()

@@ -1,12 +1,14 @@
 /** One attempt of a step or an undo: what its function sees, and the entry that records how it has ended. */
 
-import { isError, RaftError } from "../../../raft/errors.ts";
+import { isError, RaftError, rejection } from "../../../raft/errors.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import { attempt as orUndefined, errorWith, fieldsOf } from "../../protocol/error-fields.ts";
 import { retryDelay } from "../../protocol/job-operations.ts";
 import { MAX_ERROR_TEXT, MAX_RESULT_BYTES, type NewEntry } from "../../protocol/journals.ts";
 import { jsonFrom, type JobOptions } from "../../protocol/job-arguments.ts";
+import type { RowType } from "../../protocol/rows.ts";
 import { fromStored } from "../../protocol/values.ts";
+import { runningStep } from "../calls.ts";
 import {
   ABORTED_MS,
   delayFrom,
@@ -18,7 +20,7 @@ import {
 } from "./attempt.ts";
 import type { JobAttempt, Outcome } from "./attempt.ts";
 import { CollectedJobWrites, type JobWrites } from "./job-writes.ts";
-import type { Label } from "./journal.ts";
+import type { Journal, Label } from "./journal.ts";
 
 /** The argument of a step and of its `undo`. */
 export interface StepContext {
@@ -83,6 +85,9 @@ export interface Task extends Label {
   readonly options: StepOptions;
 }
 
+/** Number of the steps that are running in this process. */
+let stepsRunning = 0;
+
 export class StepAttempt implements StepContext {
   readonly attempt: number;
   readonly tx: CollectedJobWrites;
@@ -99,11 +104,17 @@ export class StepAttempt implements StepContext {
   #choice: { readonly delayMs: number } | { readonly error: Error } | undefined;
   /** Time in milliseconds for which the function has run, or `undefined` if that was less than one. */
   #tookMs: number | undefined;
+  readonly #journal: Journal;
+  /** The number of migrations of each table that the function has read, by its prefix. `undefined` after its end. */
+  #reads: Map<string, number> | undefined = new Map();
+  /** The error of a write that could undo a migration. It parks the job, even if the function catches it. */
+  #staleWrite: Error | undefined;
 
-  constructor(job: JobAttempt, task: Task, attempt: number) {
+  constructor(job: JobAttempt, task: Task, journal: Journal) {
     this.#job = job;
     this.#task = task;
-    this.attempt = attempt;
+    this.#journal = journal;
+    this.attempt = journal.attemptOf(task);
     this.tx = new CollectedJobWrites(job.host.ids);
   }
 
@@ -152,8 +163,18 @@ export class StepAttempt implements StepContext {
     const { clock } = this.#job.host;
     const startedAt = clock.now();
     const { attemptTimeoutMs = this.#job.job.timeoutMs } = options;
-    const running = outcomeOf(() => run(this));
+    const tables = {
+      onRead: ({ prefix, migrations }: RowType) =>
+        migrations && this.#reads?.set(prefix, migrations.length),
+      beforePut: (table: RowType) => this.#checkPut(table),
+    };
+    stepsRunning += 1;
+    const running = runningStep.run(tables, () => outcomeOf(() => run(this)));
     const outcome = await (attemptTimeoutMs ? this.#limit(running, attemptTimeoutMs) : running);
+    // Before Node 24, all promises of the process are slower while a context is in use.
+    if ((stepsRunning -= 1) === 0) runningStep.disable();
+    const reads = [...(this.#reads ?? [])].map(([prefix, migrations]) => ({ prefix, migrations }));
+    this.#reads = undefined;
     this.tx.end();
     const tookMs = (this.#tookMs = Math.floor(clock.now() - startedAt) || undefined);
     const abort = this.#abortedBy;
@@ -161,6 +182,7 @@ export class StepAttempt implements StepContext {
     // A step that has never looked at its signal has done all of its work. The members decide whether its result still counts.
     const isComplete = abort?.code === "RAFT_LOST" && this.#ending === undefined;
     if ((abort !== undefined && !isComplete) || outcome === undefined) return undefined;
+    if (this.#staleWrite !== undefined) return this.failWith(this.#staleWrite);
     const end = this.#choice ?? outcome;
     if ("error" in end) return this.failWith(end.error, end === this.#choice);
     if ("delayMs" in end) {
@@ -171,7 +193,7 @@ export class StepAttempt implements StepContext {
     if (end.value === undefined || kind !== "step") return { kind, name, type: "done", tookMs };
     try {
       const value = jsonFrom("the result", end.value, MAX_RESULT_BYTES);
-      return { kind, name, type: "done", value, tookMs };
+      return { kind, name, type: "done", value, tookMs, ...(reads.length > 0 && { reads }) };
     } catch (error) {
       // The step has had its effect, so it must not run again.
       const text = `the step ${format(name)} has no result: ${reasonFrom(error)}`;
@@ -186,7 +208,7 @@ export class StepAttempt implements StepContext {
     const [, baseOfJob, maxOfJob] = this.#job.job.retries;
     const tookMs = this.#tookMs;
     this.error = thrown;
-    if (mustPark(thrown, this.maxAttempts))
+    if (this.#staleWrite !== undefined || mustPark(thrown, this.maxAttempts))
       return { kind, name, type: "postponed", error: textsOf(thrown), tookMs };
     if (isChosen || this.attempt >= this.maxAttempts)
       return { kind, name, type: "failed", error: { ...recordOf(thrown), isChosen }, tookMs };
@@ -195,6 +217,18 @@ export class StepAttempt implements StepContext {
     const delayMs = retryDelay(backoff, this.attempt, `${this.attempt}/${this.idempotencyKey}`);
     // The function never gets this error, so its fields would only fill the journal.
     return { kind, name, type: "retried", delayMs, error: textsOf(thrown), tookMs };
+  }
+
+  /** Each written row counts as migrated, but the result of an earlier step passes no migration. `Undos` has a rule of its own. */
+  #checkPut({ prefix, migrations }: RowType): void {
+    if (this.#task.kind !== "step" || this.#reads === undefined || migrations === undefined) return;
+    for (const read of this.#journal.reads.values()) {
+      if (read.prefix !== prefix || read.migrations === migrations.length) continue;
+      const problem = `the step ${format(read.step)} has read the table ${prefix.slice(0, -1)} with ${read.migrations} migrations, and this write has ${migrations.length}`;
+      const advice =
+        "write the row in a command that converts it, or cancel the job and add it again";
+      throw (this.#staleWrite ??= rejection("RAFT_OTHER_RELEASE", `${problem}: ${advice}`));
+    }
   }
 
   /** Aborts the signal after `timeoutMs`, and then gives the function the grace period to end. Resolves with `undefined` if it does not. */

@@ -100,10 +100,10 @@ export class Undos {
     return undefined;
   }
 
-  /** Returns the prefixes of the tables that a reversal uses with more migrations than its step. */
+  /** Returns the prefixes of the tables that a reversal uses with more migrations than its step, or than a step that has read them. */
   #migratedFor({ name }: Label, { tx }: StepAttempt): readonly string[] {
     const { tables = [] } = this.#journal.of({ kind: "step", name })?.last ?? {};
-    return tables
+    return [...tables, ...this.#journal.reads.values()]
       .filter((each) => each.migrations < (tx.migrations.get(each.prefix) ?? 0))
       .map(({ prefix }) => prefix);
   }

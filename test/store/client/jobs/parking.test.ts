@@ -4,7 +4,7 @@ import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
 import { defineMachine, defineQueue, RaftError, table, workflow } from "../../../../src/index.ts";
-import type { Flow, JobHandler, Machine, Queue } from "../../../../src/index.ts";
+import type { Flow, JobHandler, JobWrites, Machine, Queue } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { migrationMarkOf, releaseOf } from "../../../../src/store/protocol/releases.ts";
 import { notYet, notYetError } from "../../../../src/store/protocol/machine-calls.ts";
@@ -741,3 +741,113 @@ test.each([
     expect(log).toHaveLength(7);
   },
 );
+
+describe("store rule 406: a step writes no row back across a migration @slow", () => {
+  type Order = { readonly euros?: number; readonly cents?: number };
+  const toCents = (order: Order): Order => ({ cents: order.cents ?? 100 * (order.euros ?? 0) });
+  const tillWith = (isNew: boolean) => {
+    const orders = table<Order>();
+    return defineMachine("till", {
+      tables: { orders: isNew ? orders.migrate("cents", toCents) : orders, notes: table<Order>() },
+      commands: { save: (all, order: Order) => all.orders.set("o", toCents(order)) },
+      queries: { order: (all) => all.orders.get("o") },
+    });
+  };
+  let till = tillWith(false);
+  const orders = () => db.table(till, "orders");
+  type Read = () => Promise<Order | undefined>;
+  type Write = (tx: JobWrites, order: Order) => unknown;
+  const get: Read = async () => (await orders().get("o")).value;
+  const put: Write = (tx, order) => tx.table(orders()).put("o", order);
+  const flowOf = (read: Read, write: Write, maxAttempts?: number) => async (flow: Flow) => {
+    const order = await flow.step("read", () => Promise.resolve().then(read));
+    await flow.receive("go");
+    await flow.step("write", ({ tx }) => write(tx, order ?? { cents: 700 }), { maxAttempts });
+  };
+
+  /** Runs the first step before the migration, and the second one after it. */
+  async function sleepThrough(main: (flow: Flow) => unknown): Promise<void> {
+    await db.deploy([shop, (till = tillWith(false))]);
+    await orders().put("o", { euros: 7 });
+    await db.table(till, "notes").put("n", { cents: 700 });
+    await deploy(main);
+    await db.deploy([shop, (till = tillWith(true))]);
+    await deploy(main);
+    await go();
+  }
+
+  test.each<[string, Read, Write, number?]>([
+    ["get and tx", get, put],
+    ["a single attempt", get, put, 1],
+    ["a range", async () => (await orders().range()).entries[0]?.value, put],
+    ["a query", () => db.use(till).order(), put],
+    ["a direct put", get, (_, order) => orders().put("o", order).catch(String)],
+    ["compareAndSet", get, (_, order) => orders().compareAndSet("p", { type: "absent" }, order)],
+    [
+      "transactions",
+      () => db.transaction((tx) => tx.table(orders()).get("o")),
+      (_, order) => db.transaction((tx) => tx.table(orders()).put("o", order)),
+    ],
+  ])("the workflow is parked with %s", async (_, read, write, maxAttempts) => {
+    await sleepThrough(flowOf(read, write, maxAttempts));
+
+    await expectParked('the step "read" has read the table till/orders with 0 migrations');
+    expect((await orders().range()).entries).toMatchObject([{ value: { cents: 700 } }]);
+  });
+
+  test.each<[string, Read, Write]>([
+    ["has read another table", async () => (await db.table(till, "notes").get("n")).value, put],
+    ["writes another table", get, (tx, order) => tx.table(db.table(till, "notes")).put("n", order)],
+    ["has kept nothing of the row", () => get().then(() => undefined), put],
+    ["deletes a row", get, (tx) => tx.table(orders()).delete("p")],
+  ])("a workflow goes on if it %s", async (_, read, write) => {
+    await sleepThrough(flowOf(read, write));
+
+    expect(await queue.get("a")).toMatchObject({ state: "done" });
+  });
+
+  test("a read of other code during a step does not count", async () => {
+    let onStep: (() => void) | undefined;
+    const other = new Promise<void>((resolve) => (onStep = resolve)).then(get);
+
+    await sleepThrough(flowOf(() => (onStep?.(), other.then(() => ({ cents: 1 }))), put));
+
+    expect(await queue.get("a")).toMatchObject({ state: "done" });
+  });
+
+  test("the workflow goes on with a command that converts the row, as its error advises", async () => {
+    await sleepThrough(flowOf(get, put));
+    await expectParked("write the row in a command that converts it");
+    await orders().delete("o");
+
+    await deploy(flowOf(get, (tx, order) => tx.use(till).save(order)));
+
+    expect([(await queue.get("a"))?.state, await get()]).toEqual(["done", { cents: 700 }]);
+  });
+
+  test("the job can be cancelled and added again, as its error advises", async () => {
+    await sleepThrough(flowOf(get, put));
+    await expectParked("cancel the job and add it again");
+
+    await queue.cancel("a");
+    await db.advance(10);
+    await queue.enqueue(null, { id: "b" });
+    await queue.send("b", "go", 1);
+    await queue.result("b");
+
+    expect(await get()).toEqual({ cents: 700 });
+  });
+
+  test("an undo does not put back what another step has read", async () => {
+    await sleepThrough(async (flow) => {
+      const order = await flow.step("read", get);
+      await flow.step("pay", note("pay"), { revertWrites: ({ tx }) => put(tx, order ?? {}) });
+      await flow.receive("never");
+    });
+
+    await queue.cancel("a");
+
+    await expect(queue.result("a")).rejects.toThrow("may put an old row back");
+    expect(await get()).toEqual({ cents: 700 });
+  });
+});
