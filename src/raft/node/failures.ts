@@ -10,6 +10,9 @@ import { warningEvery } from "../util/logging.ts";
 const CHECK_MS = 1000;
 const REMINDER_MS = 60_000;
 
+/** Time in milliseconds after which a call of the storage counts as hanging. */
+export const HANG_MS = 3000;
+
 /**
  * Notices that the files of a member were deleted or replaced. Writes to them still succeed, but are gone after a restart. The open files may
  * be the last copy of the data, so the member keeps them until it is stopped.
