@@ -140,7 +140,7 @@ export class CollectedWrites implements TransactionWrites {
       put: (given, value, expiry = {}) => {
         checkOptions(expiry, expiryRules);
         const key = keyIn(rowType.prefix, given);
-        runningStep.getStore()?.beforePut(rowType);
+        runningStep.getStore()?.beforePut(rowType, this);
         const migration = lastMigrationOf(rowType);
         const put = { type: "put", key, value, migration, ...expiryIn(expiry) } as const;
         this.#add(storedOperation(put, (data) => rowToStore(rowType, key, data)));

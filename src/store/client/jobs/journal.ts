@@ -55,7 +55,7 @@ export class Journal {
   readonly outcomes: Map<string, Unread<OutcomeEntry>> = new Map();
   /** The steps, children and waits that a replay must ask for, by their keys, in the order of their first entries. */
   readonly calls: Map<string, Label> = new Map();
-  /** The first step whose result can have rows of a table with a number of migrations, by that number and the prefix. */
+  /** The first step whose result can have rows of a table with a number of migrations, by `keyOfRead`. */
   readonly reads: Map<string, { step: string; prefix: string; migrations: number }> = new Map();
   readonly #histories = new Map<string, History>();
   /** The unread signals of each name, the oldest first. */
@@ -74,7 +74,7 @@ export class Journal {
     if (isCounted(entry)) this.counted += 1;
     this.recordedAt = entry.time;
     for (const read of entry.reads ?? []) {
-      const key = `${read.migrations} ${read.prefix}`;
+      const key = keyOfRead(read);
       if (!this.reads.has(key)) this.reads.set(key, { step: entry.name, ...read });
     }
     const takes = entry.kind === "receive" && entry.value !== undefined;
@@ -177,6 +177,10 @@ export function givenNameOf({ name }: Pick<Label, "name">): string {
 
 export function keyOf({ kind, name }: Label): string {
   return `${kind} ${name}`;
+}
+
+export function keyOfRead({ prefix, migrations }: { prefix: string; migrations: number }): string {
+  return `${migrations} ${prefix}`;
 }
 
 export function isReversal({ kind }: Label): boolean {

@@ -20,7 +20,7 @@ import {
 } from "./attempt.ts";
 import type { JobAttempt, Outcome } from "./attempt.ts";
 import { CollectedJobWrites, type JobWrites } from "./job-writes.ts";
-import type { Journal, Label } from "./journal.ts";
+import { keyOfRead, type Journal, type Label } from "./journal.ts";
 
 /** The argument of a step and of its `undo`. */
 export interface StepContext {
@@ -166,14 +166,18 @@ export class StepAttempt implements StepContext {
     const tables = {
       onRead: ({ prefix, migrations }: RowType) =>
         migrations && this.#reads?.set(prefix, migrations.length),
-      beforePut: (table: RowType) => this.#checkPut(table),
+      // `Undos` checks the `tx` of a reversal, so that the other reversals can still run.
+      beforePut: (table: RowType, tx?: object) =>
+        (kind === "step" || tx !== this.tx) && this.#checkPut(table),
     };
     stepsRunning += 1;
     const running = runningStep.run(tables, () => outcomeOf(() => run(this)));
     const outcome = await (attemptTimeoutMs ? this.#limit(running, attemptTimeoutMs) : running);
     // Before Node 24, all promises of the process are slower while a context is in use.
     if ((stepsRunning -= 1) === 0) runningStep.disable();
-    const reads = [...(this.#reads ?? [])].map(([prefix, migrations]) => ({ prefix, migrations }));
+    const reads = [...(this.#reads ?? [])]
+      .map(([prefix, migrations]) => ({ prefix, migrations }))
+      .filter((read) => !this.#journal.reads.has(keyOfRead(read)));
     this.#reads = undefined;
     this.tx.end();
     const tookMs = (this.#tookMs = Math.floor(clock.now() - startedAt) || undefined);
@@ -219,14 +223,14 @@ export class StepAttempt implements StepContext {
     return { kind, name, type: "retried", delayMs, error: textsOf(thrown), tookMs };
   }
 
-  /** Each written row counts as migrated, but the result of an earlier step passes no migration. `Undos` has a rule of its own. */
+  /** Each written row counts as migrated, but the result of an earlier step passes no migration. */
   #checkPut({ prefix, migrations }: RowType): void {
-    if (this.#task.kind !== "step" || this.#reads === undefined || migrations === undefined) return;
+    if (this.#reads === undefined || migrations === undefined) return;
     for (const read of this.#journal.reads.values()) {
       if (read.prefix !== prefix || read.migrations === migrations.length) continue;
       const problem = `the step ${format(read.step)} has read the table ${prefix.slice(0, -1)} with ${read.migrations} migrations, and this write has ${migrations.length}`;
-      const advice =
-        "write the row in a command that converts it, or cancel the job and add it again";
+      const orCancel = this.#task.kind === "step" ? ", or cancel the job and add it again" : "";
+      const advice = `write the row in a command that converts it${orCancel}`;
       throw (this.#staleWrite ??= rejection("RAFT_OTHER_RELEASE", `${problem}: ${advice}`));
     }
   }

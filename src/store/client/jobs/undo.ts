@@ -100,12 +100,15 @@ export class Undos {
     return undefined;
   }
 
-  /** Returns the prefixes of the tables that a reversal uses with more migrations than its step, or than a step that has read them. */
-  #migratedFor({ name }: Label, { tx }: StepAttempt): readonly string[] {
+  /** Returns the prefixes of the tables that a reversal uses with more migrations than its step, or with others than a step that has read them. */
+  #migratedFor({ name }: Label, { tx: { migrations: own } }: StepAttempt): readonly string[] {
     const { tables = [] } = this.#journal.of({ kind: "step", name })?.last ?? {};
-    return [...tables, ...this.#journal.reads.values()]
-      .filter((each) => each.migrations < (tx.migrations.get(each.prefix) ?? 0))
-      .map(({ prefix }) => prefix);
+    // New code converts the rows that it reads, even if its release is rolled back before the migration.
+    const reads = [...this.#journal.reads.values()];
+    return [
+      ...tables.filter(({ prefix, migrations }) => migrations < (own.get(prefix) ?? 0)),
+      ...reads.filter(({ prefix, migrations }) => migrations !== (own.get(prefix) ?? migrations)),
+    ].map(({ prefix }) => prefix);
   }
 
   #skip({ kind, name }: Label, step: StepAttempt, why: string): NewEntry {

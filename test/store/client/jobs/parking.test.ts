@@ -780,6 +780,7 @@ describe("store rule 406: a step writes no row back across a migration @slow", (
     ["get and tx", get, put],
     ["a single attempt", get, put, 1],
     ["a range", async () => (await orders().range()).entries[0]?.value, put],
+    ["a scan", async () => (await orders().scan().next()).value?.value, put],
     ["a query", () => db.use(till).order(), put],
     ["a direct put", get, (_, order) => orders().put("o", order).catch(String)],
     ["compareAndSet", get, (_, order) => orders().compareAndSet("p", { type: "absent" }, order)],
@@ -849,5 +850,59 @@ describe("store rule 406: a step writes no row back across a migration @slow", (
 
     await expect(queue.result("a")).rejects.toThrow("may put an old row back");
     expect(await get()).toEqual({ cents: 700 });
+  });
+
+  test("an undo that puts the row back without its tx is parked, until it uses a command", async () => {
+    const undoneBy = (write: (order: Order) => unknown) => async (flow: Flow) => {
+      await flow.step("read", get, { undo: (_, order) => write(order ?? {}) });
+      await flow.receive("never");
+    };
+    await sleepThrough(undoneBy((order) => orders().put("o", order)));
+
+    await queue.cancel("a");
+    await db.advance(10);
+
+    expect(await get()).toEqual({ cents: 700 });
+    expect((await queue.get("a"))?.error).toMatch(/write the row in a command that converts it$/);
+    await deploy(undoneBy((order) => db.use(till).save(order)));
+    await expect(queue.result("a")).rejects.toThrow("cancelled");
+    expect(await get()).toEqual({ cents: 700 });
+  });
+
+  test.each(["step", "undo"])(
+    "after a rollback, a later %s does not put back a row that newer code has converted",
+    async (kind) => {
+      await db.deploy([shop, (till = tillWith(false))]);
+      await orders().put("o", { euros: 7 });
+      await deploy(async (flow) => {
+        const read = () => db.table(tillWith(true), "orders").get("o");
+        const { value = {} } = await flow.step("read", read);
+        await flow.step("pay", note("pay"), { revertWrites: ({ tx }) => put(tx, value) });
+        await flow.receive("go");
+        await flow.step("write", ({ tx }) => put(tx, value));
+      });
+
+      await (kind === "step" ? go() : queue.cancel("a"));
+      await db.advance(10);
+
+      expect(await get()).toEqual({ euros: 7 });
+      expect((await queue.get("a"))?.state).toBe(kind === "step" ? "parked" : "dead");
+    },
+  );
+
+  test("the journal names each table once, so a long workflow on a large machine still fits", async () => {
+    const names = Array.from({ length: 200 }, (_, n) => `table${n}`.padEnd(60, "x"));
+    const large = defineMachine("large".padEnd(60, "x"), {
+      tables: Object.fromEntries(names.map((name) => [name, table<number>()])),
+      queries: { one: () => 1 },
+    });
+    await db.deploy([shop, large]);
+
+    await deploy(async (flow) => {
+      for (let n = 0; n < 600; n += 1) await flow.step("ask", () => db.use(large).one());
+      return "fits";
+    });
+
+    expect(await queue.result("a")).toBe("fits");
   });
 });
