@@ -9,8 +9,9 @@ import { CallerQueries } from "../member/machines/caller-queries.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import type { MirrorLink, OwnQueries } from "../protocol/shared-memory.ts";
 
-/** The errors that the reads of queries have thrown in this thread. */
-const ofReads = new WeakSet<object>();
+/** The errors that the reads of queries have thrown in this thread, and the promises whose rejections no listener has got. */
+const ignored = new WeakSet<object>();
+let isLostTurn = false;
 let filter: unknown;
 
 /** Returns the host of the database for one start of the member, and a function that makes the queries on it. */
@@ -20,22 +21,38 @@ export function queryHost(logger: Logger): {
 } {
   const store = new LevelHost();
   const bounds = { ...STORE_BOUNDS, cacheBytes: fittedCache(STORE_BOUNDS.cacheBytes) };
-  const parts = { store, logger, survivable, bounds, clock: systemClock };
+  const parts = { store, logger, survivable, onLostTurn, bounds, clock: systemClock };
   return { store, queries: (link) => new CallerQueries(link, parts) };
 }
 
-/**
- * Marks the error of a read, which can reach a branch of a query that is not awaited yet. The promise of that branch is out of reach. A
- * listener would not help, because many services have one of their own that ends the process. So no listener gets this rejection.
- */
+/** Marks the error of a read, which can reach a branch of a query that is not awaited yet. */
 function survivable(error: Error): Error {
-  ofReads.add(error);
-  const emit = Reflect.get(process, "emit") as (...given: unknown[]) => boolean;
-  if (emit === filter) return error;
-  filter = (...given: unknown[]): boolean =>
-    (given[0] === "unhandledRejection" &&
-      errorsIn(given[1]).some((each) => ofReads.has(each as object))) ||
-    emit.apply(process, given);
-  Reflect.set(process, "emit", filter);
+  ignored.add(error);
+  filterRejections();
   return error;
+}
+
+/** Node reports the unhandled rejections of one callback of `setImmediate` before it calls the next one. */
+function onLostTurn(isRunning: boolean): void {
+  isLostTurn = isRunning;
+  filterRejections();
+}
+
+/**
+ * Keeps these rejections from all listeners. The promise of a branch is out of reach. A listener would not help, because many services
+ * have one of their own that ends the process.
+ */
+function filterRejections(): void {
+  const emit = Reflect.get(process, "emit") as (...given: unknown[]) => boolean;
+  if (emit === filter) return;
+  filter = (...given: unknown[]): boolean => {
+    const [event, subject, promise] = given as [unknown, object, object | undefined];
+    if (event === "rejectionHandled" && ignored.has(subject)) return true;
+    const isOfQuery =
+      event === "unhandledRejection" &&
+      (isLostTurn || errorsIn(subject).some((each) => ignored.has(each as object)));
+    if (isOfQuery && promise !== undefined) ignored.add(promise);
+    return isOfQuery || emit.apply(process, given);
+  };
+  Reflect.set(process, "emit", filter);
 }

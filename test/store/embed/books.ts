@@ -128,6 +128,23 @@ export function libraryIn(place: string) {
         for (const branch of branches) await branch;
         return place;
       },
+      /** Two branches throw errors of their own if a read fails, or shows another state than before. Only the first one is awaited at once. */
+      async strict({ books }) {
+        if (place !== "caller") return place;
+        const before = JSON.stringify(await books.range({ limit: 12 }));
+        const taken = limiter.onTaken();
+        const branch = async (isFirst: boolean): Promise<void> => {
+          limiter.taken += 1;
+          await taken;
+          const page = await books.range({ limit: 12 }).catch(() => undefined);
+          if (isFirst) await setTimeout(50);
+          limiter.taken -= 1;
+          if (JSON.stringify(page) !== before && !isFirst)
+            throw new Error("the books have changed");
+        };
+        for (const each of [branch(true), branch(false)]) await each;
+        return place;
+      },
       many({ books }, first: number, count: number) {
         const rows = Array.from({ length: count }, (_, n) => books.get(`${first + n}`));
         return { place, found: rows.filter(Boolean).length };

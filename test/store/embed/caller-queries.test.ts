@@ -207,30 +207,42 @@ test.each<[string, EmbedOptions, string]>([
   expect(places).toContain(consistency === "local" ? "member" : "caller");
 });
 
-test.each(["a flush", "its signal", "the end of the member"])(
-  "store rule 404: each read of a query settles if %s drops the query, and the service goes on",
-  async (cause) => {
+test.each(
+  ["a flush", "its signal", "the end of the member"].flatMap((cause) => [
+    ["limited", cause] as const,
+    ["strict", cause] as const,
+  ]),
+)(
+  "store rule 404: each read of the query %s settles if %s drops it, and the service goes on",
+  async (name, cause) => {
     const db = await open(OFTEN);
     await db.use(mine).add(150);
     await inCaller(db.use(mine).total);
     const [fatal, stop] = [fatalErrors(), new AbortController()];
     // The listeners of many services end the process.
     process.on("unhandledRejection", (error) => process.emit("uncaughtException", error as Error));
+    const onHandled = () => process.emit("uncaughtException", new Error("Node would warn"));
+    process.on("rejectionHandled", onHandled);
+    onTestFinished(() => void process.off("rejectionHandled", onHandled));
     let hasRun = false;
     limiter.taken = 0;
     limiter.onTaken = async () => {
       hasRun = true;
       if (cause === "its signal") return stop.abort();
       if (cause !== "a flush") return await db.close();
-      for (let round = 0; round < 60; round += 1) await db.use(mine).lend(round);
+      // The rounds must not cancel each other out.
+      for (let round = 0; round < 60; round += 1) await db.use(mine).lend(0);
+      await inCaller(db.use(mine).total);
     };
 
-    const place = await db.use(mine, { signal: stop.signal }).limited().catch(codeOf);
+    const place = await db.use(mine, { signal: stop.signal })[name]().catch(codeOf);
 
     expect([hasRun, place]).toEqual([true, expect.stringMatching(/member|ABORTED|STOPPED/)]);
     await expect.poll(() => limiter.taken).toBe(0);
     await setImmediate();
     expect(fatal).toEqual([]);
+    void Promise.reject(new Error("a bug of the service"));
+    await expect.poll(() => fatal).toEqual(["a bug of the service"]);
   },
 );
 
@@ -271,6 +283,27 @@ test.each([
     expect(await inCaller(() => db.use(mine).many(440, 7))).toEqual({ place: "caller", found: 7 });
   },
 );
+
+test("store rule 405: queries return to a caller that has dropped its changes while the disk was slow", async () => {
+  const db = await open({ commandTimeoutMs: PATIENCE_MS });
+  const [queries, disk] = [db.use(mine), { ms: 0 }];
+  slowDown(LevelHost, disk);
+  await inCaller(queries.total);
+  limiter.onTaken = async () => {
+    disk.ms = 60;
+    await queries.one("cold");
+    disk.ms = 0;
+    // The open query needs the former row, which the caller may not read now. And a rare query would not fetch so large a change.
+    await db.put("library/books/large", { shelf: "a", copies: 1, text: "x".repeat(300_000) });
+    for (const end = performance.now() + 1200; performance.now() < end;) await queries.total();
+  };
+
+  await queries.limited();
+
+  // The member's next flush would hide the bug, but that takes longer.
+  const often = { interval: 1, timeout: 12_000 };
+  await expect.poll(() => queries.total(), often).toEqual({ place: "caller", total: 1 });
+});
 
 test("store rule 405: with queriesInCaller: false, the member runs all queries", async () => {
   const db = await open({ ...IN_THREAD, queriesInCaller: false });

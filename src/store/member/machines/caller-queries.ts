@@ -57,6 +57,8 @@ interface Surroundings {
   readonly logger: Logger;
   /** Marks an error, so that it does not end the process as an unhandled rejection. */
   readonly survivable: (error: Error) => Error;
+  /** See `QueryRunner`. */
+  readonly onLostTurn?: (isRunning: boolean) => void;
 }
 
 /** Each start of the member gets a new instance. */
@@ -140,7 +142,8 @@ export class CallerQueries implements OwnQueries {
     this.#reportCounts();
     const after = this.#mirror.last?.number;
     const now = this.#parts.clock.now();
-    const isRare = now > this.#askedAt + RARE_MS;
+    // The member may not answer a rare request, and its pace would then never arrive.
+    const isRare = now > this.#askedAt + RARE_MS && this.#slow === undefined;
     this.#askedAt = now;
     const answer = await this.#link.request({ type: "update", after, isRare }, consistency);
     if (answer === undefined) return undefined;
