@@ -170,7 +170,8 @@ function withMigrations(given: Schedule): Schedule {
   const { operations, durationMs, seed, limits } = schedule;
   const firstId = Math.max(0, ...operations.map(({ id }) => id)) + 1;
   const program = { type: "migration", atMs: 0, client: 0, deadlineMs: durationMs };
-  const hasSleepers = schedule.profile === "releases" && [7, 11, 15].includes(seed % 32);
+  const hasSleepers =
+    schedule.profile === "releases" && [7, 11, 15, 19, 27, 31].includes(seed % 32);
   const sleepers = hasSleepers ? [SLEEPER, SLEEPER + 1, SLEEPER + 2] : [];
   return {
     ...schedule,
@@ -257,8 +258,10 @@ async function* writeBack(process: Process): AsyncGenerator<Step, Step> {
       return { level, amount: value ?? worthAt(level), hasRow: value !== undefined };
     });
     if (!read.hasRow) return;
-    await flow.sleep("rest", 1200);
-    await flow.step("write", ({ tx }) => {
+    await flow.sleep("rest", 300);
+    await flow.step("write", ({ tx, retryAfter }) => {
+      // Most jobs wait for a worker with other migrations.
+      if (read.level === level && !ending.aborted && rng.chance(800_000)) return retryAfter(400);
       try {
         tx.table(coins).put("n", read.amount);
       } catch {
