@@ -8,8 +8,11 @@ import { inspect } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { connect, type Client, type EmbedOptions } from "../../../src/index.ts";
 import { codeOf } from "../../../src/raft/errors.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { LevelHost } from "../../../src/raft/tables/level-host.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
+import { runWithTimeLimit } from "../../../src/store/member/machines/time-limit.ts";
+import { ReadTimer } from "../../../src/store/member/views.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { block, greed, library, libraryIn, limiter, tenant } from "./books.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
@@ -303,6 +306,34 @@ test("store rule 405: queries return to a caller that has dropped its changes wh
   // The member's next flush would hide the bug, but that takes longer.
   const often = { interval: 1, timeout: 12_000 };
   await expect.poll(() => queries.total(), often).toEqual({ place: "caller", total: 1 });
+});
+
+test("store rule 405: a read counts as slow if the time limit of its query interrupts it", () => {
+  const timer = new ReadTimer(systemClock);
+
+  expect(() => runWithTimeLimit(() => timer.time(() => block(PATIENCE_MS)), 100)).toThrow(
+    "timed out",
+  );
+
+  expect(timer.slowReads).toBe(1);
+});
+
+test("store rule 405: queries stay away longer if the disk is slow again soon", async () => {
+  const db = await open({ commandTimeoutMs: PATIENCE_MS });
+  const [queries, disk] = [db.use(mine), { ms: 0 }];
+  slowDown(LevelHost, disk);
+  const timeAway = async (key: string): Promise<number> => {
+    const startedAt = performance.now();
+    disk.ms = 60;
+    await queries.one(key);
+    disk.ms = 0;
+    expect(await inCaller(queries.total)).toMatchObject({ place: "caller" });
+    return performance.now() - startedAt;
+  };
+  await inCaller(queries.total);
+  await timeAway("cold");
+
+  expect(await timeAway("colder")).toBeGreaterThan(4000);
 });
 
 test("store rule 405: with queriesInCaller: false, the member runs all queries", async () => {

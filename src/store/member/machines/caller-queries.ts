@@ -47,6 +47,12 @@ const PACE_MS = 1000;
 /** The disk counts as fast again when the member has run this many queries without a slow read. */
 const FAST_QUERIES = 20;
 
+/**
+ * These queries must also span some time, because most of them may read from memory. It is `PACE_MS` at first. If the disk is slow again
+ * within this many milliseconds, the time grows fourfold, up to the same value.
+ */
+const MAX_CALM_MS = 64_000;
+
 /** The caller's own time limit ends a query that waits for its turn. */
 const PATIENT = { since: 0, patienceMs: Infinity };
 
@@ -75,7 +81,10 @@ export class CallerQueries implements OwnQueries {
   #next: { isLease: boolean; readonly run: Promise<RunQuery | undefined> } | undefined;
   #askedAt = -Infinity;
   /** Set while the disk is slow. `since` is the pace of the member after its last slow read. */
-  #slow: { since?: MirrorAnswer["pace"] } | undefined;
+  #slow: { since?: MirrorAnswer["pace"] & { readonly at: number } } | undefined;
+  /** Time in milliseconds without a slow read that ends `#slow`, and the moment at which that has last happened. */
+  #calmMs = PACE_MS;
+  #fastAt = -Infinity;
   /** The calls that the member has yet to count. */
   readonly #counted: CountedCall[] = [];
 
@@ -90,7 +99,7 @@ export class CallerQueries implements OwnQueries {
       if (this.#slow !== undefined) throw rejection("RAFT_ABORTED", "the disk is slow");
       const before = timer.slowReads;
       const record = timer.time(() => store.get(key));
-      if (timer.slowReads > before) this.#slow = {};
+      if (timer.slowReads > before) this.#onSlowRead();
       return record;
     };
     this.#mirror = new Mirror({
@@ -148,10 +157,7 @@ export class CallerQueries implements OwnQueries {
     const answer = await this.#link.request({ type: "update", after, isRare }, consistency);
     if (answer === undefined) return undefined;
     const { update, overdue, pace, setup = this.#setup } = answer as MirrorAnswer;
-    const since = this.#slow?.since;
-    if (this.#slow !== undefined && since?.slowReads !== pace.slowReads) this.#slow.since = pace;
-    else if (since !== undefined && pace.queries >= since.queries + FAST_QUERIES)
-      this.#slow = undefined;
+    this.#onPace(pace, now);
     // The changes were dropped in the meantime.
     if (!update.isFirst && this.#mirror.last === undefined) return undefined;
     if (!this.#mirror.isContinuedBy(update)) this.#views.outdate();
@@ -172,6 +178,20 @@ export class CallerQueries implements OwnQueries {
         return undefined;
       }
     };
+  }
+
+  #onSlowRead(): void {
+    const isRelapse = this.#parts.clock.now() < this.#fastAt + MAX_CALM_MS;
+    this.#calmMs = isRelapse ? Math.min(4 * this.#calmMs, MAX_CALM_MS) : PACE_MS;
+    this.#slow = {};
+  }
+
+  #onPace(pace: MirrorAnswer["pace"], now: number): void {
+    if (this.#slow === undefined) return;
+    const { since } = this.#slow;
+    if (since?.slowReads !== pace.slowReads) this.#slow.since = { ...pace, at: now };
+    else if (pace.queries >= since.queries + FAST_QUERIES && now >= since.at + this.#calmMs)
+      [this.#slow, this.#fastAt] = [undefined, now];
   }
 
   async #run(
