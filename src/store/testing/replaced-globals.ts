@@ -47,6 +47,7 @@ export function askingTwice(report?: (text: string) => void): CheckQuery {
     const first = await ask(machine);
     if (first instanceof Wait || first.type !== "returned") return first;
     const later = (...given: Parameters<(typeof machine.queries)[string]>): unknown => {
+      // oxlint-disable-next-line no-restricted-globals -- This is the clock that the first run has seen.
       const now = Date.now() + LATER_MS;
       const restore = replaceClocks(() => () => now);
       try {

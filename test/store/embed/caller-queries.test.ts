@@ -224,7 +224,8 @@ test.each(
     const [fatal, stop] = [fatalErrors(), new AbortController()];
     // The listeners of many services end the process.
     process.on("unhandledRejection", (error) => process.emit("uncaughtException", error as Error));
-    const onHandled = () => process.emit("uncaughtException", new Error("Node would warn"));
+    const onHandled = () =>
+      process.emit("uncaughtException", new Error(`Node would warn after ${cause}`));
     process.on("rejectionHandled", onHandled);
     onTestFinished(() => void process.off("rejectionHandled", onHandled));
     let hasRun = false;

@@ -875,8 +875,8 @@ describe("store rule 406: a step writes no row back across a migration @slow", (
       await db.deploy([shop, (till = tillWith(false))]);
       await orders().put("o", { euros: 7 });
       await deploy(async (flow) => {
-        const read = () => db.table(tillWith(true), "orders").get("o");
-        const { value = {} } = await flow.step("read", read);
+        const converted = db.table(tillWith(true), "orders");
+        const { value = {} } = await flow.step("read", () => converted.get("o"));
         await flow.step("pay", note("pay"), { revertWrites: ({ tx }) => put(tx, value) });
         await flow.receive("go");
         await flow.step("write", ({ tx }) => put(tx, value));
