@@ -27,7 +27,8 @@ import type {
   Port,
   RunQuery,
 } from "../protocol/shared-memory.ts";
-import { MAX_ARGUMENTS, withoutContext, type CallOutcome } from "../protocol/machine-calls.ts";
+import { withoutContext } from "../protocol/shared-memory.ts";
+import { MAX_ARGUMENTS, type CallOutcome } from "../protocol/machine-calls.ts";
 import { mayAnswer, RELEASE_KEY, type ReleaseRecord } from "../protocol/releases.ts";
 import { keyIn, tablesIn, type Machine, type QueryTable } from "../protocol/define-machine.ts";
 import { fromStored, isKey, lengthOf, toStored, type StoredValue } from "../protocol/values.ts";

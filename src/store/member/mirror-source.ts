@@ -23,7 +23,7 @@ export interface MirrorAnswer {
   readonly overdue: ReadonlySet<string> | undefined;
   /** Missing if it is the same as in the last answer. */
   readonly setup: Setup | undefined;
-  /** How many queries the member has run since its start, and how many of their reads were slow. */
+  /** Number of the queries that the member has run since its start, and of their slow reads. */
   readonly pace: Readonly<Record<"queries" | "slowReads", number>>;
 }
 

@@ -82,10 +82,10 @@ const entryRules = {
   child: optional(fields({ queue: queueRule, id: jobIdRule, hasUndo: optional(trueOrFalse) })),
   /** For a step that can be undone: the tables that its `tx` has used, with their numbers of migrations in its code. */
   tables: tablesRule,
-  /** For a step with a result: the tables that it has read, in the same form, unless an earlier entry names them so. */
-  reads: tablesRule,
   /** The job that the members must add as a child. They do not store this field. */
   job: optional(childRule),
+  /** For a step with a result: the tables that it has read, in the same form, unless an earlier entry names them so. */
+  reads: tablesRule,
 };
 
 export const entryRule = fields(entryRules);

@@ -8,7 +8,7 @@ import { rejection } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { isObject } from "../../../raft/util/check-options.ts";
-import { withoutContext } from "../../protocol/machine-calls.ts";
+import { withoutContext } from "../../protocol/shared-memory.ts";
 
 /**
  * Calls `run`, which calls `onDone` after each task. After `timeoutMs`, it may interrupt `run` and throw an error with the code
