@@ -82,7 +82,7 @@ export function generateForDefinitions(seed: number, options: GenerateOptions): 
   return features.has("release") ? withRollout(schedule, rollsBack) : schedule;
 }
 
-/** What one process has seen. */
+/** The observations of one process. */
 interface Seen {
   /** Number of commands up to its last acknowledged one. */
   own: number;

@@ -11,7 +11,8 @@ import type { Founding, FoundingRecord, FoundingState, FoundingStep } from "../c
 import { has, membersOf } from "../core/membership.ts";
 import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
 import type { Member, SnapshotMeta, NodeId } from "../core/types.ts";
-import { messageOf, RaftError, rejection } from "../errors.ts";
+import { RaftError, rejection } from "../errors.ts";
+import { privateError } from "../util/logging.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import type { FoundingMessage, PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { randomId } from "../util/random.ts";
@@ -352,7 +353,7 @@ export class Founder implements Part {
         if (peer.clusterUid === "") problems.push(`${peer.name} at ${target} has no cluster yet`);
         else found ??= peer;
       } catch (error) {
-        problems.push(`${target} cannot be asked for its cluster: ${messageOf(error)}`);
+        problems.push(`${target} cannot be asked for its cluster: ${privateError(error)}`);
       } finally {
         deadline.dispose();
       }

@@ -1,6 +1,6 @@
 /** Loggers. They escape control characters, and limit how often the same line is logged: a problem that lasts would otherwise flood the log. */
 
-import type { RaftErrorCode } from "../errors.ts";
+import { isRaftError, messageOf, type RaftErrorCode } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { Logger } from "../interfaces/logger.ts";
 
@@ -62,6 +62,11 @@ export function visible(text: string, kept: string = ""): string {
  */
 export function privateText(code: RaftErrorCode, text: string): string {
   return `«${code}: ${visible(text).replaceAll("»", String.raw`\u00bb`)}»`;
+}
+
+/** Returns the `privateText` for an error of a transport, which can be a user's. */
+export function privateError(error: unknown): string {
+  return privateText(isRaftError(error) ? error.code : "RAFT_CONNECTION_LOST", messageOf(error));
 }
 
 /** Replaces each result of `privateText` by its code. The member that has made the text has also logged it. */

@@ -23,7 +23,7 @@ import type {
 } from "../../interfaces/transport.ts";
 import { familyOf } from "../../util/address.ts";
 import { hostAndPort, throwIfInvalid } from "../../util/check-options.ts";
-import { privateText } from "../../util/logging.ts";
+import { privateError, privateText } from "../../util/logging.ts";
 import { abortable, Scope, withUnknownOutcome } from "../../util/scope.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
 import { inChunks } from "../../interfaces/storage.ts";
@@ -468,7 +468,7 @@ export class Discovery implements Part {
     const others = await this.#addresses();
     const answers = others.map((address) =>
       this.#inTime((signal) => transport.identify(address, signal), within).catch(
-        (error: unknown) => `${address} does not answer: ${messageOf(error)}`,
+        (error: unknown) => `${address} does not answer: ${privateError(error)}`,
       ),
     );
     return withoutUnusedFamily(others, await Promise.all(answers), raft.id)

@@ -123,6 +123,20 @@ describe("rule 130: founding", () => {
 
   test.each<[string, JournalOptions]>([
     ["discover", { discover: () => Promise.reject(new Error("no registry at ann:password")) }],
+    [
+      "a transport",
+      {
+        discover: ["127.0.0.2:1"],
+        transport: Object.assign(
+          streamTransport({
+            secret: createSecret(),
+            dial: () => Promise.reject(new Error("unused")),
+            listen: () => () => undefined,
+          }),
+          { identify: () => Promise.reject(new Error("no broker at ann:password")) },
+        ),
+      },
+    ],
     ["a result of discover", { discover: () => ["ann:password"] }],
     [
       "dial",
