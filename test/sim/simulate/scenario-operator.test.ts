@@ -82,13 +82,15 @@ test("a change has an unknown outcome if its leader crashes, and the next leader
 test.each([0, 4, 8, 12, 16, 20, 24, 28, 32])(
   "a script can end %i ms after the start of a change, even without a majority @slow",
   async (ms) => {
-    for (const crashes of [false, true])
-      await scenario({ machine: sum, spares: 1 }, async (cluster) => {
+    for (const crashes of [false, true]) {
+      const run = scenario({ machine: sum, spares: 1 }, async (cluster) => {
         const [{ leader, one, other }, { spares }] = [await rolesIn(cluster), cluster];
         leader.changeMembers({ add: spares, remove: [one] }).catch(() => undefined);
         await cluster.advance(ms);
         if (crashes) for (const member of [other, ...spares]) await cluster.crash(member);
       });
+      await expect(run).resolves.toBeUndefined();
+    }
   },
 );
 
@@ -193,9 +195,10 @@ test("a hold with a wrong type, member or field is refused @slow", () =>
   }));
 
 test("a failure lists changes, transfers and holds, in the same way for the same seed @slow", async () => {
+  const options = { machine: sum, spares: 1, seed: 5 };
   const run = () =>
     failureOf(
-      scenario({ machine: sum, spares: 1, seed: 5 }, async (cluster) => {
+      scenario(options, async (cluster) => {
         const { leader, one } = await rolesIn(cluster);
         await leader.changeMembers({ add: cluster.spares });
         const held = cluster.hold({ type: "TimeoutNow" });
