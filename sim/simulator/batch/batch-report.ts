@@ -78,6 +78,7 @@ const STATE_WORDS: Readonly<Record<string, string>> = {
   slowHolders: "slow holders of read leases",
   commandsBeforeCaptures: "commands between a flush and a capture",
   damagedRecordsRead: "damaged records of a state",
+  damagedCopies: "damaged records on several members",
   watchesAfterStopAndCrash: "watches after a stop and a crash",
   clustersRecovered: "a recovery after the loss of a majority",
 } satisfies Partial<Record<State, string>>;

@@ -291,7 +291,10 @@ function heal(simulation: Simulation, core: readonly number[]): void {
   network.heal();
   clients.healAll();
   network.addresses.correctEndpoints();
+  // If no copy is whole, only an operator can help. A restart with a healed disk stands for that.
+  const needsRescue = simulation.safety.messages.rotten.size > 1;
   for (const process of processes) {
+    if (needsRescue && process.incarnation?.hasReadRot === true) simulation.crash(process.slot);
     process.healDisks();
     process.extraCostUs = 0;
     process.applyUs = 0;

@@ -32,7 +32,7 @@ import { KIND, type Actor, type Scheduler } from "../engine/scheduler.ts";
 import { slowed, withSlowSnapshots } from "./slow-machine.ts";
 import { misreading } from "./wrapped-machine.ts";
 
-/** Chances that a crash loses the state of a fragile node, or else damages one of its records, in millionths. */
+/** Chances that a crash loses the state of a fragile node, and that it damages a record of any node in such a run, in millionths. */
 const LOST_STATE_PPM = 300_000;
 const ROTTEN_STATE_PPM = 500_000;
 
@@ -46,7 +46,7 @@ export interface Incarnation {
   isHurt: boolean;
   /** Whether the process has found permanently damaged or missing records. It must stop then. */
   isDamaged: boolean;
-  /** Whether the process has read a damaged record of its state. It may stop with `RAFT_STATE_DAMAGED` then. */
+  /** Whether the process has read a damaged record of its state. It must not stop for that. */
   hasReadRot: boolean;
   /** Whether an orderly stop has begun. */
   isStopping: boolean;
@@ -280,11 +280,11 @@ export class SimProcess {
   #crashState(): void {
     const { schedule, hasOneVoter } = this.#parts;
     // No other member has the state of an only voter, whose log may be compacted.
-    const isFragile = schedule.stateOnDisk?.fragile === this.slot && !hasOneVoter();
+    const fragile = hasOneVoter() ? undefined : schedule.stateOnDisk?.fragile;
     const { rng } = this.disk.device;
-    if (isFragile && rng.chance(LOST_STATE_PPM)) return this.#state?.erase();
+    if (fragile === this.slot && rng.chance(LOST_STATE_PPM)) return this.#state?.erase();
     this.#state?.crash();
-    if (isFragile && rng.chance(ROTTEN_STATE_PPM)) this.#state?.rot();
+    if (fragile !== undefined && rng.chance(ROTTEN_STATE_PPM)) this.#state?.rot();
   }
 
   /** Ends the faults of the log's disk and of the state. */

@@ -27,6 +27,8 @@ export const STATES_OF_UPKEEP = [
   "commandsBeforeCaptures",
   /** A member has read a damaged record of its state. */
   "damagedRecordsRead",
+  /** Like `damagedRecordsRead`, in a run in which another member has read one, too. */
+  "damagedCopies",
   /** Watches have resumed on a member that has restarted in an orderly way, flushed further commands, and crashed. */
   "watchesAfterStopAndCrash",
 ] as const;

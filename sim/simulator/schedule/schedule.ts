@@ -224,7 +224,7 @@ export interface DiskModel {
 }
 
 interface StateModel {
-  /** This node loses its state or one record of it in some of its crashes, but not its log. `undefined`: no node does. */
+  /** This node loses its state in some of its crashes, but not its log. A crash of any node can then damage a record. `undefined`: neither. */
   readonly fragile?: number | undefined;
   /** Whether the state machines set `readsFlushedState`, and so need a flush before each capture. */
   readonly readsFlushed?: boolean | undefined;

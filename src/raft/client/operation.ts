@@ -344,6 +344,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_TOO_LARGE: "give up",
   RAFT_NO_SPACE: "give up",
   RAFT_QUERY_FAILED: "give up",
+  RAFT_STATE_DAMAGED: "give up",
   RAFT_FORBIDDEN: "give up",
   RAFT_LOST: "give up",
   RAFT_OTHER_RELEASE: "give up",

@@ -2,6 +2,9 @@
 
 import type { LogIndex } from "../core/types.ts";
 
+/** Delays a check after it has read this many bytes. If it rejects, the check skips the rest of the file. */
+export type Pace = (bytes: number) => Promise<void>;
+
 export interface StateFiles {
   /** Whether the state is large enough to be sent as files. */
   readonly isLarge: boolean;
@@ -11,8 +14,8 @@ export interface StateFiles {
   estimateSnapshot(): Promise<number>;
   /** Checks a file that a receiver has found damaged. Resolves with whether it is damaged here, too, or is gone. Never rejects. */
   checkOwn(name: string): Promise<boolean>;
-  /** Checks all files, and makes the state unusable if one is damaged. Never rejects. */
-  checkAll(): Promise<void>;
+  /** Checks all files, and reports damage through `DurableState.damage`. Never rejects. */
+  checkAll(pace?: Pace): Promise<void>;
   /** Begins to store the files of the snapshot `id`, next to the state. Returns `undefined` unless that state is empty. */
   receive(id: string, index: LogIndex): IncomingFiles | undefined;
   /** Returns the argument for `StateMachine.restore` if the snapshot has arrived as files, and was not restored yet. */

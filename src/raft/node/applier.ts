@@ -1,6 +1,6 @@
 /**
  * Applies committed entries to the state machine (section 5.3), one task at a time. Entries that are no longer in memory
- * are read from the storage. An exception of the state machine stops the node: skipping the command would make its state
+ * are read from the storage. An exception of the state machine stops or halts the node: skipping the command would make its state
  * differ from the other members' state.
  */
 
@@ -39,6 +39,8 @@ interface ApplierHost extends Pick<Host, "track" | "wantTurn"> {
   readonly parts: Parts;
   /** Called after the state was replaced by a snapshot or by another member's state. */
   onReplaced(): void;
+  readonly damage: { readonly halt: string | undefined };
+  readonly haltOn: (error: unknown) => void;
 }
 
 export class Applier<Result> {
@@ -117,7 +119,7 @@ export class Applier<Result> {
     if (!flushes && this.#settings.stateMachine.durable?.readsFlushedState !== true) return start();
     const flushed = Promise.resolve(this.#capturing).then(async () => {
       if (this.#isStopped) throw rejection("RAFT_STOPPED", "this node has stopped");
-      await this.save();
+      await this.save().catch(this.#node.haltOn);
     });
     // Its callback runs before the one that lets tasks go on.
     const result = flushed.then(start);
@@ -136,9 +138,9 @@ export class Applier<Result> {
     await this.save();
   }
 
-  /** Flushes the state, unless it is ahead of the log. Call it only while no task is running. */
+  /** Flushes the state, unless it is ahead of the log or damage has halted the member. Call it only while no task is running. */
   async save(): Promise<void> {
-    if (!this.#isReceived) await this.#flush();
+    if (!this.#isReceived && this.#node.damage.halt === undefined) await this.#flush();
   }
 
   /** Starts no further `apply`, and lets a running `restore` fail at its next chunk. */

@@ -1,6 +1,6 @@
 /**
  * Says whether a member may serve clients. It may not after its stop, before it has a cluster, while its state is lost, and while it is
- * suspended: in quarantine, in a lasting doubt, or being repaired. With the option `discover`, it also needs enough voters. Except after its stop, it still
+ * suspended: halted by damage, in quarantine, in a lasting doubt, or being repaired. With the option `discover`, it also needs enough voters. Except after its stop, it still
  * votes and stores entries.
  */
 
@@ -61,8 +61,13 @@ export class Availability {
 
   /** Explains why this member is suspended, if it is. */
   get suspension(): string | undefined {
-    const { repairs, supervisor, parts } = this.#node;
-    return repairs.current?.waitingFor ?? supervisor?.suspension ?? parts.verifier.quarantine;
+    const { repairs, supervisor, parts, damage } = this.#node;
+    return (
+      damage.halt ??
+      repairs.current?.waitingFor ??
+      supervisor?.suspension ??
+      parts.verifier.quarantine
+    );
   }
 
   /** Whether no leader should hand over to this member: its state is lost or damaged, is being repaired, or has differed in the last check. */

@@ -81,14 +81,6 @@ export function fatalError(cause: unknown, name: string): RaftError {
   });
 }
 
-/** Returns `RAFT_STATE_DAMAGED` if a durable state has become unusable. It replaces the error with which the damage has surfaced. */
-export function damageOf({ stateMachine }: Pick<Settings, "stateMachine">): RaftError | undefined {
-  const cause = stateMachine.durable?.damage?.();
-  if (cause === undefined) return undefined;
-  const text = `the state is damaged (${cause.message}), but not the log. Keep the data folder: the next start rebuilds the state`;
-  return new RaftError("RAFT_STATE_DAMAGED", text, { cause });
-}
-
 function adviceOn(oldCopy: OldCopy, name: string): string {
   const recover =
     'stop all members, choose the data to keep, run "quorate backup FILE --data DIR --copies" with it, and see "quorate help found"';

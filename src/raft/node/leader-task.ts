@@ -75,6 +75,7 @@ export class LeaderTaskCaller {
         return this.#settings.extension.encodeCommand?.(command, true) ?? command;
       throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
     } catch (cause) {
+      if (this.#driver.damage.explains(cause)) return undefined;
       throw applyError("the function whileLeading has failed", cause);
     }
   }

@@ -2,8 +2,8 @@
 
 import { activeConfiguration, membersOf } from "../core/membership.ts";
 import type { LogIndex, StoredState } from "../core/types.ts";
+import type { DurableState } from "../interfaces/state-machine.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
-import { damageOf } from "./failures.ts";
 import { refuseForeignState } from "../parts/founding.ts";
 import { idOf } from "../parts/peer-addresses.ts";
 import type { Settings } from "./options.ts";
@@ -47,11 +47,20 @@ export async function openData({
     if (members.length > 0 ? !hasOthers : addresses.size === 1)
       refuseForeignState({ stateMachine });
     await extension.files?.dropOthers(opened.state.snapshot.id);
-    const note = new Map(await durable.readNotes()).get(VERIFIER_NOTE);
+    const note = await noteIn(durable);
     return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
   } catch (error) {
     await (stateIndex === undefined ? storage.close() : closeData({ storage, stateMachine }));
-    throw damageOf({ stateMachine }) ?? error;
+    throw error;
+  }
+}
+
+async function noteIn(durable: DurableState): Promise<Uint8Array | undefined> {
+  try {
+    return new Map(await durable.readNotes()).get(VERIFIER_NOTE);
+  } catch (error) {
+    if (durable.damage?.() === undefined) throw error;
+    return undefined;
   }
 }
 

@@ -56,7 +56,9 @@ interface ConfirmedReads<Query, Answer> {
 
 interface ReadHooks {
   readonly clock: Pick<Clock, "now">;
-  /** Called if a query finds out that the state is damaged. The node must stop then. */
+  /** Returns the error for a query that has met damage, if the node can go on. */
+  readonly refusalFor?: (cause: unknown) => RaftError | undefined;
+  /** Called if a query finds other damage, or if the disk fails. The node must stop then. */
   readonly onDamage: (error: RaftError) => void;
   /** Called when a query was woken. `answer` must then be called soon. */
   readonly onWake: () => void;
@@ -293,6 +295,8 @@ export class Reads<Query, Answer> {
       return this.#fail([read], cause === SHED ? SHED : rejection(cause.code, cause.message));
     if (isRaftError(cause, "RAFT_NOT_LEADER") || isRaftError(cause, "RAFT_CONFLICT"))
       return this.#fail([read], cause);
+    const refusal = this.#hooks.refusalFor?.(cause);
+    if (refusal !== undefined) return this.#fail([read], refusal);
     const isDisk = isRaftError(cause, "RAFT_STORAGE_FAILED");
     if (!isDisk && !isRaftError(cause, "RAFT_CORRUPT"))
       return this.#fail([read], queryError(cause));

@@ -20,7 +20,7 @@ import { verdictFor } from "../parts/verification/verdict.ts";
 import type { Progress } from "../core/progress.ts";
 import type { Input } from "../core/ready.ts";
 import { successorOf } from "../core/transfer.ts";
-import type { Logger } from "../interfaces/logger.ts";
+import { Scope } from "../util/scope.ts";
 import type { Settings } from "./options.ts";
 import type { Host } from "../parts/part.ts";
 import type { Parts } from "../parts/parts.ts";
@@ -34,6 +34,7 @@ interface RepairHost extends Pick<Host, "state" | "report" | "wantTurn"> {
   readonly parts: Parts;
   readonly damage: Damage;
   readonly availability: { readonly repairError: RaftError | undefined };
+  readonly haltOn: (error: unknown) => void;
   onRestoring(): void;
 }
 
@@ -77,6 +78,7 @@ export class Repairs {
   /** Takes the next step against damage or against a state that the log has overruled, if one is due. */
   onTurn(): void {
     const { state, damage, parts } = this.#node;
+    damage.onTurn();
     const step = damage.nextStep(this.current !== undefined);
     if (step === "repair") {
       const ids = membersOf(configurationOf(state)).map(({ id }) => id);
@@ -208,6 +210,10 @@ class Repair {
       snapshots.onReplacing();
       this.#node.onRestoring();
       await applier.replace(received);
+    } catch (error) {
+      // The restore has met damage that was not known before.
+      this.#node.haltOn(error);
+      return await this.#fail(rejection("RAFT_STATE_DAMAGED", messageOf(error)));
     } finally {
       snapshots.onRepairEnded();
     }
@@ -262,24 +268,96 @@ class Repair {
 const FIRST_PAUSE = 2;
 const MAX_PAUSE = 1200;
 
+/** The pause between two checks of all files in milliseconds, and the speed of a check. */
+const SCRUB_PAUSE_MS = 3_600_000;
+const SCRUB_BYTES_PER_MS = 1000;
+
+const WAY_OUT =
+  'Keep the data folder: the member replaces the state as soon as an intact member can send one. If there is none, stop all members, run "quorate backup FILE --copies --data DIR..." with all their folders, and see "quorate help found"';
+
 /**
- * Heals a state that a check has found damaged, but that still works.
+ * Looks for damage, and heals a damaged state, whatever has found the damage.
  *
  * To stop and start with an empty state would be simpler. But the member would then count on the votes and the states of the others, which
  * can be leaving or be damaged, too. So it hands over the leadership and repairs itself. It keeps voting, and keeps its state until another
  * one has arrived.
+ *
+ * A read that meets damage fails alone. A committed command must not fail on one member, and it may have changed a part of the state. So the
+ * member *halts* then: it neither reads, applies nor flushes until it has another state.
  */
 export class Damage {
   /** Whether the present state is known to be damaged. */
   isFound = false;
-  readonly #logger: Logger;
+  /** Explains why this member has halted, if it has. */
+  halt: string | undefined;
+  readonly #settings: Settings;
   readonly #state: Readonly<RaftState>;
+  readonly #running: Scope;
   #attempts = 0;
   #triedAt = -Infinity;
+  #scrubAt = -Infinity;
 
-  constructor(logger: Logger, state: Readonly<RaftState>) {
-    this.#logger = logger;
+  constructor(settings: Settings, state: Readonly<RaftState>) {
+    this.#settings = settings;
     this.#state = state;
+    this.#running = new Scope(settings.clock);
+    // The state machine could not load its data.
+    if (this.#cause !== undefined) this.onHalt();
+  }
+
+  get #cause(): Error | undefined {
+    return this.#settings.stateMachine.durable?.damage?.();
+  }
+
+  /** Whether damage can be the reason for this error of the state machine. */
+  explains(error: unknown): boolean {
+    const isOfState = isRaftError(error, "RAFT_CORRUPT") || isRaftError(error, "RAFT_APPLY_FAILED");
+    return isOfState && this.#cause !== undefined;
+  }
+
+  /** Returns the error for a query that has met damage. A leader that cannot hand over ends the call, whose retries would disturb others. */
+  refusalFor(cause: unknown): RaftError | undefined {
+    if (!this.explains(cause)) return undefined;
+    this.#note();
+    const { leadership } = this.#state;
+    // A new leader does not know yet who has a state.
+    const isNew = this.#since(leadership?.startedAt ?? 0) < FIRST_PAUSE;
+    const isLast =
+      leadership && !successorOf(this.#state, leadership, (peer) => isNew || hasState(peer));
+    const text = `the state of ${this.#settings.name} is damaged: ${messageOf(cause)}. ${WAY_OUT}`;
+    return rejection(isLast ? "RAFT_STATE_DAMAGED" : "RAFT_NOT_LEADER", text, { cause });
+  }
+
+  /** Returns `halt`. */
+  onHalt(): string {
+    if (this.halt !== undefined) return this.halt;
+    const { name, logger } = this.#settings;
+    this.halt = `${name} applies no commands and answers no clients, because its state is damaged: ${messageOf(this.#cause)}. ${WAY_OUT}`;
+    logger.error(this.halt);
+    [this.isFound, this.#attempts] = [true, 0];
+    return this.halt;
+  }
+
+  onReplaced(): void {
+    this.isFound = false;
+    this.halt = undefined;
+  }
+
+  /** Notes what reads have found, and checks the files if that is due. No read notices a record that damage hides. */
+  onTurn(): void {
+    this.#note();
+    const { files } = this.#settings.extension;
+    if (files === undefined || this.isFound || this.#state.now < this.#scrubAt) return;
+    this.#scrubAt = Infinity;
+    const pace = async (bytes: number): Promise<void> => {
+      await this.#running.sleep(bytes / SCRUB_BYTES_PER_MS);
+      this.#running.signal.throwIfAborted();
+    };
+    void files.checkAll(pace).then(() => (this.#scrubAt = this.#state.now + SCRUB_PAUSE_MS));
+  }
+
+  stop(): void {
+    this.#running.end();
   }
 
   /** Whether this damaged leader may be about to hand over. A new leader does not know yet who has a state. */
@@ -292,9 +370,7 @@ export class Damage {
   onFound(where: string): void {
     if (!this.isFound && this.#since(this.#triedAt) >= MAX_PAUSE) this.#attempts = 0;
     this.isFound = true;
-    this.#logger.error(
-      `its state is damaged in ${where}, but not its log. Keep the data folder: it replaces the state as soon as an intact member can send one`,
-    );
+    this.#settings.logger.error(`its state is damaged in ${where}, but not its log. ${WAY_OUT}`);
   }
 
   /** Returns the next attempt, if one is due. */
@@ -305,10 +381,17 @@ export class Damage {
     const pause = Math.min(MAX_PAUSE, FIRST_PAUSE * 2 ** (this.#attempts - 1));
     if (leader === undefined || this.#since(this.#triedAt) < pause) return undefined;
     const target = leadership && successorOf(this.#state, leadership, hasState)?.id;
-    if (leadership && (target === undefined || leadership.transfer)) return undefined;
+    // A halted leader serves nobody anyway, and `Availability` hands over if it can.
+    const keepsServing = leadership !== undefined && this.halt === undefined;
+    if (leadership?.transfer || (keepsServing && target === undefined)) return undefined;
     this.#attempts += 1;
     this.#triedAt = now;
-    return leadership === undefined ? "repair" : { type: "transfer", target };
+    return keepsServing ? { type: "transfer", target } : "repair";
+  }
+
+  #note(): void {
+    const cause = this.isFound ? undefined : this.#cause;
+    if (cause !== undefined) this.onFound(`its database (${cause.message})`);
   }
 
   #since(time: number): number {

@@ -55,7 +55,7 @@ export class Database {
   number = 0;
   /** The generation that is being read. After a restore it is newer than that in `meta`, until the next flush. */
   generation = 0;
-  /** Set when damaged data was read. */
+  /** The first damage that was found in the present files. */
   damage: RaftError | undefined;
   /** The last batch. After a failed batch or flush, all later ones fail, too. */
   writing: Promise<void> = Promise.resolve();
@@ -125,7 +125,6 @@ export class Database {
     options: { readonly sync: boolean },
   ): Promise<void> {
     const write = async (): Promise<void> => {
-      if (this.damage !== undefined) throw this.damage;
       const meta = given ?? this.meta;
       const number = this.number + 1;
       const path = metaPath(number);
@@ -170,7 +169,7 @@ export class Database {
     this.clearing = this.clearing.then(clear).catch(() => undefined);
   }
 
-  /** Remembers damage, so that the data is not used again. */
+  /** Remembers damage, so that the node replaces the state. */
   noticed(error: unknown): unknown {
     if (isRaftError(error, "RAFT_CORRUPT")) this.damage ??= error;
     return error;
@@ -260,8 +259,9 @@ export class KeptMemory {
   /** Each batch is synced. Otherwise a loss of power could drop one of them but not the next, and the state would count as lost. */
   async write(batchBytes: number, isSpaceLow: boolean): Promise<void> {
     const database = this.#database;
-    // The first batch deletes a damaged database.
-    const parts = database.number === 0 || isSpaceLow ? [] : (this.#save?.() ?? []);
+    // Damage may have interrupted a command.
+    const isUseless = database.number === 0 || database.damage !== undefined;
+    const parts = isUseless || isSpaceLow ? [] : (this.#save?.() ?? []);
     this.#save = undefined;
     if (parts.length === 0) return;
     const records = parts.map((part, at) => [keptPath(at, parts.length), part] as const);

@@ -10,22 +10,23 @@ import { open, stat } from "node:fs/promises";
 import { basename, join } from "node:path";
 import { buffer as readAll } from "node:stream/consumers";
 import { RaftError } from "../errors.ts";
+import type { Pace } from "../interfaces/state-files.ts";
 
 /** The bytes are valid only during the call. */
 export type RecordCheck = (key: Uint8Array, value: Uint8Array) => boolean;
 
-const FOOTER_BYTES = 48;
-const MAGIC = 0xdb4775248b80fb57n;
+export const FOOTER_BYTES = 48;
+export const MAGIC = 0xdb4775248b80fb57n;
 /** A block is followed by the type of its compression and its checksum. */
-const TRAILER_BYTES = 5;
+export const TRAILER_BYTES = 5;
 /** A key is followed by its type, which is 0 for a deletion, and its sequence number. */
-const TAG_BYTES = 8;
+export const TAG_BYTES = 8;
 /** A manifest has pages of this size. Its records begin with a checksum, a length and a type (see `doc/log_format.md`). */
-const PAGE_BYTES = 32 * 1024;
-const RECORD_HEADER_BYTES = 7;
+export const PAGE_BYTES = 32 * 1024;
+export const RECORD_HEADER_BYTES = 7;
 const READ_BYTES = 256 * 1024;
 
-interface Place {
+export interface Place {
   readonly start: number;
   readonly size: number;
 }
@@ -40,7 +41,11 @@ export class DamagedFile extends RaftError {
 }
 
 /** Rejects with `DamagedFile`, or with an error of the disk. */
-export async function checkTableFile(path: string, isIntact: RecordCheck): Promise<void> {
+export async function checkTableFile(
+  path: string,
+  isIntact: RecordCheck,
+  pace?: Pace,
+): Promise<void> {
   const file = await open(path);
   try {
     const { size: fileBytes } = await file.stat();
@@ -50,6 +55,7 @@ export async function checkTableFile(path: string, isIntact: RecordCheck): Promi
       if (start < from || start + size > to) {
         window = withRoom(window, size);
         [from, to] = [start, start + (await file.read(window, 0, window.length, start)).bytesRead];
+        await pace?.(to - from);
       }
       return window.subarray(start - from, start - from + size);
     };
@@ -117,7 +123,7 @@ function checkPage(page: Buffer): void {
 }
 
 /** Decodes the blocks of one file. It reuses its buffers, because new ones would cause many full garbage collections. */
-class Blocks {
+export class Blocks {
   #plain: Buffer = Buffer.alloc(0);
   #key: Buffer = Buffer.alloc(0);
   /** The key of the last record, without its tag. */
@@ -146,6 +152,11 @@ class Blocks {
       (this.#last = withRoom(this.#last, key.length)).set(key);
       this.#lastBytes = key.length;
     });
+  }
+
+  /** Like `#forEach`, with the key and its tag. The bytes are valid only during the call. */
+  entriesIn(block: Buffer, visit: (key: Buffer, value: Buffer) => void): void {
+    this.#forEach(block, (keyBytes, value) => visit(this.#key.subarray(0, keyBytes), value));
   }
 
   /** Calls `visit` for each entry of a block, with its key in `#key`. A key shares its first bytes with the one before. */
@@ -191,7 +202,7 @@ class Blocks {
 }
 
 /** Reads numbers with seven bits in each byte. */
-class Cursor {
+export class Cursor {
   readonly bytes: Buffer;
   at = 0;
 
@@ -205,6 +216,12 @@ class Cursor {
       number += (byte & 127) * factor;
       if (byte < 128) return number;
     }
+  }
+
+  /** Reads a length, and that many bytes. */
+  slice(): Buffer {
+    const size = this.number();
+    return this.bytes.subarray(this.at, (this.at += size));
   }
 
   place(): Place {
@@ -221,7 +238,7 @@ const CRCS = Int32Array.from({ length: 4 * 256 }, (_, at) => {
 });
 
 /** Returns the CRC-32C of the first `end` bytes, masked as LevelDB stores it. */
-function checksumOf(bytes: Buffer, end: number): number {
+export function checksumOf(bytes: Buffer, end: number): number {
   const view = new DataView(bytes.buffer, bytes.byteOffset, end);
   let [crc, at] = [-1, 0];
   for (; at + 4 <= end; at += 4) {
@@ -240,6 +257,6 @@ function withRoom(buffer: Buffer, size: number): Buffer {
   return size <= buffer.length ? buffer : Buffer.concat([buffer], size + 4096);
 }
 
-function expect(isRight: boolean): void {
+export function expect(isRight: boolean): void {
   if (!isRight) throw new RangeError("wrong checksum or structure");
 }

@@ -16,7 +16,7 @@ import { continueCrc } from "../codec/bytes.ts";
 import { decode, encode } from "../codec/msgpack.ts";
 import { anyText, arrayOf, fields, natural, pack, unpackChecked } from "../codec/rules.ts";
 import type { LogIndex } from "../core/types.ts";
-import type { IncomingFiles, StateFiles } from "../interfaces/state-files.ts";
+import type { IncomingFiles, Pace, StateFiles } from "../interfaces/state-files.ts";
 import { verify } from "../storage/checks.ts";
 import { codeOf, isRaftError, messageOf } from "../errors.ts";
 import {
@@ -36,6 +36,8 @@ import { emptyStage } from "./stage.ts";
 
 /** The operations of a store in LevelDB that a copy needs. */
 export interface FileStore extends TableStore {
+  /** Changes when the database is closed or replaced. */
+  readonly opening: unknown;
   /** Returns the table files of this moment. */
   tableFiles(): readonly FileSize[];
   /** Keeps LevelDB from deleting those files, until the result is called. */
@@ -140,15 +142,18 @@ export class LevelFiles implements StateFiles {
     return isDamaged;
   }
 
-  async checkAll(): Promise<void> {
+  async checkAll(pace?: Pace): Promise<void> {
+    const { opening } = this.#store;
     for (const { name } of this.#store.tableFiles()) {
-      const error = await this.#errorIn(name);
+      // A file that a compaction has removed only causes `ENOENT`.
+      const error = await this.#errorIn(name, pace);
+      if (opening !== this.#store.opening) return;
       if (error instanceof DamagedFile) return this.#owner.onDamage(error);
     }
   }
 
-  #errorIn(name: string): Promise<unknown> {
-    return checkTableFile(join(this.#path, name), isIntact).catch((error) => error);
+  #errorIn(name: string, pace?: Pace): Promise<unknown> {
+    return checkTableFile(join(this.#path, name), isIntact, pace).catch((error) => error);
   }
 
   receive(id: string, index: LogIndex): IncomingFiles | undefined {

@@ -3,7 +3,7 @@
 import type { LogIndex } from "../core/types.ts";
 import type { DurableState } from "../interfaces/state-machine.ts";
 
-/** Wraps `durable` so that `open` also calls `load`, with the log index of the state. If `load` fails, the state is closed again. */
+/** Wraps `durable` so that `open` also calls `load`, with the log index of the state. If `load` fails without damage, the state is closed again. */
 export function loadWhenOpen(
   durable: DurableState,
   load: (index: LogIndex) => Promise<void> | void,
@@ -14,7 +14,8 @@ export function loadWhenOpen(
       try {
         await load(index);
       } catch (error) {
-        // If the state was damaged, it notes that now, and counts as missing at the next start.
+        // The node must start, so that it can vote and fetch another state.
+        if (durable.damage?.() !== undefined) return index;
         await durable.close();
         throw error;
       }

@@ -18,13 +18,15 @@ import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
 import { LogStorage } from "../../raft/storage/log/storage.ts";
 import { removeAtExit, rm } from "../../raft/util/folders.ts";
 import { randomId, systemRandom } from "../../raft/util/random.ts";
+import type { ExtendedMachine } from "../../raft/interfaces/extension.ts";
+import type { RescuedCopy } from "./mend-state.ts";
 import { readLog } from "./log.ts";
 
 /** The member whose state is in a backup, and the members that may have a later one. */
 export interface RescueSource {
   readonly member: string;
   readonly silent: readonly string[];
-  /** The members that have refused, for example because they are in quarantine, and the entries that were unreadable, each with its reason. */
+  /** The members that have refused, for example because they are in quarantine, and the entries and records that were unreadable, each with its reason. */
   readonly refused: readonly string[];
 }
 
@@ -84,17 +86,25 @@ export async function rescueStopped<Member extends StoppedMember, Value>(
       survivors.push({ ...identity, ...found, id, member, storage });
     }
     const best = lost === "all" ? mostRecentCopy(survivors) : mostRecent(survivors, lost);
-    const folder = typeof best.member === "string" ? best.member : "";
-    const copyOf = (path: string) => temporaryCopy(resolve(folder, path), opened);
-    const machine = machineOf?.(copyOf, best.stateMachine, best.member);
-    const flushed = machine?.durable && {
-      machine,
-      index: await machine.durable.open(best.storeId),
-    };
-    if (machine?.durable) opened.unshift(machine.durable);
+    const copies = survivors.map((survivor) => {
+      const { member, stateMachine } = survivor;
+      const paths = new Map<string, string>();
+      const copyOf = (path: string): string => {
+        const original = resolve(typeof member === "string" ? member : "", path);
+        if (!paths.has(original)) paths.set(original, temporaryCopy(original, opened));
+        return paths.get(original) as string;
+      };
+      return { ...survivor, paths, create: () => machineOf?.(copyOf, stateMachine, member) };
+    });
+    const newest = copies[survivors.indexOf(best)] as RescuedCopy;
+    const { flushed, refused } = await openState(newest, copies);
+    if (flushed?.machine.durable) opened.unshift(flushed.machine.durable);
     const captured = await backupOfStorage(best.storage, best.state, best.stateMachine, flushed);
     const silent = lost === "all" ? [] : lost;
-    return await save({ ...captured, source: { member: best.name, silent, refused: [] } });
+    return await save({
+      ...captured,
+      source: { member: best.name, silent, refused },
+    });
   } finally {
     for (const each of opened) await each.close();
   }
@@ -136,6 +146,26 @@ export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>):
   }
   const text = `no member has a state for a backup: ${[...refused, ...problems].join("; ")}`;
   throw new RaftError("RAFT_CONNECTION_LOST", text);
+}
+
+/** Opens a copy of the durable state, if the backup needs one. `refused` describes the records that damage has destroyed. */
+async function openState(best: RescuedCopy, all: readonly RescuedCopy[]) {
+  let machine: ExtendedMachine | undefined = best.create();
+  const mending = machine?.extension?.files && (await import("./mend-state.ts"));
+  const { copy, lost = [] } = (await mending?.mendState(best, all)) ?? {};
+  if (copy !== undefined) machine = copy.create();
+  const { compacted, snapshot } = best.state;
+  const hasAll = async () =>
+    compacted.index === 0 || (await best.storage.readChunk(snapshot.id, 0));
+  // The log can make up for the losses.
+  if (machine?.durable === undefined || (lost.length > 0 && (await hasAll())))
+    return { refused: [] };
+  const index = await machine.durable.open((copy ?? best).storeId).catch((cause: unknown) => {
+    if (lost.length === 0) throw cause;
+    const text = `the state is unusable without ${lost.join("; ")}. Use an older backup`;
+    throw new RaftError("RAFT_CHANGE_UNSAFE", text, { cause });
+  });
+  return { flushed: { machine, index }, refused: lost };
 }
 
 /** Copies `path` if it exists. The copy is deleted when `opened` is closed, or when the process exits. */

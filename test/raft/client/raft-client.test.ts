@@ -283,7 +283,7 @@ describe("a state machine on disk with clients", () => {
       expect(run()).resolves.toBeUndefined());
 });
 
-test("a member with a damaged session closes its state, which counts as missing at the next start", async () => {
+test("a member with a damaged session opens its state, and reports the damage", async () => {
   const disk = new TestDisk();
   const start = (): [StateMachine<unknown, string, number>, Promise<number> | undefined] => {
     const machine = served(durableTables(disk.store(), systemClock));
@@ -301,11 +301,9 @@ test("a member with a damaged session closes its state, which counts as missing 
   disk.records.apply([[path, damaged]]);
   disk.records.sync();
 
-  const steps: string[] = [];
-  disk.onStep = (step) => void steps.push(step);
-  await expect(start()[1]).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
-  expect(steps.at(-1)).toBe("close");
-  await expect(start()[1]).resolves.toBe(0);
+  const [again, reopening] = start();
+  expect(await reopening).toBe(1);
+  expect(again.durable?.damage?.()).toMatchObject({ code: "RAFT_CORRUPT" });
 });
 
 /** Counts how often each command was executed. */

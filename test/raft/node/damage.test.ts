@@ -2,6 +2,8 @@
 // @module-tag slow
 
 import { expect, test } from "vitest";
+import { RaftError } from "../../../src/raft/errors.ts";
+import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
 import { Ledgers, resultsOf } from "./support/ledger.ts";
 
 const ALL_EQUAL = { n1: "equal", n2: "equal", n3: "equal" };
@@ -19,6 +21,14 @@ async function start(options?: Parameters<typeof Ledgers.start>[0]): Promise<Led
   const { cluster } = ledgers;
   await cluster.clock.settle((await cluster.leader()).transferLeadership("n1"));
   return ledgers;
+}
+
+/** The restart empties the cache. */
+async function restartDamaged(ledgers: Ledgers, id: string): Promise<void> {
+  const { cluster } = ledgers;
+  cluster.crash(id);
+  damage(ledgers, id);
+  await cluster.clock.settle((await cluster.boot(id)).node.ready());
 }
 
 const failuresOf = ({ cluster }: Ledgers) =>
@@ -65,30 +75,20 @@ test.each<[string, (ledgers: Ledgers) => Promise<unknown>]>([
       for await (const _ of (await cluster.node("n2").capture()).chunks) continue;
     },
   ],
-])(
-  "damage that %s meets stops the member with RAFT_STATE_DAMAGED, and a restart heals it",
-  async (_, use) => {
-    const ledgers = await start();
-    const { cluster } = ledgers;
-    // The restart empties the cache.
-    cluster.crash("n2");
-    damage(ledgers, "n2");
-    const { node } = await cluster.boot("n2");
-    await cluster.clock.settle(node.ready());
-    const stopped = new Promise((resolve) => node.once("stopped", resolve));
+])("damage that %s meets stops no member, and heals", async (_, use) => {
+  const ledgers = await start();
+  const { cluster } = ledgers;
+  await restartDamaged(ledgers, "n2");
 
-    use(ledgers).catch(() => undefined);
+  use(ledgers).catch(() => undefined);
 
-    expect(await cluster.clock.settle(stopped)).toMatchObject({
-      code: "RAFT_STATE_DAMAGED",
-      message: expect.stringContaining("the next start rebuilds the state"),
-    });
-    await cluster.clock.settle((await cluster.boot("n2")).node.ready());
-    expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
-  },
-);
+  await cluster.clock.advance(5000);
+  expect(cluster.log.join()).toContain("has replaced its state");
+  expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
+  expect(failuresOf(ledgers)).toEqual([]);
+});
 
-test("a start that meets damage rejects with RAFT_STATE_DAMAGED, and the next one succeeds", async () => {
+test("a member whose start meets damage heals", async () => {
   const ledgers = await start();
   const { cluster } = ledgers;
   await ledgers.verify();
@@ -99,7 +99,80 @@ test("a start that meets damage rejects with RAFT_STATE_DAMAGED, and the next on
     all.flatMap(([path]) => (path.includes("~~note") ? [[path, Buffer.from("wrong")]] : [])),
   );
 
-  await expect(cluster.boot("n2")).rejects.toMatchObject({ code: "RAFT_STATE_DAMAGED" });
+  const { node } = await cluster.boot("n2");
 
-  await cluster.clock.settle((await cluster.boot("n2")).node.ready());
+  expect(node.status().waitingFor).toContain("its state is damaged");
+  await cluster.clock.settle(node.ready());
+  expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
+});
+
+test("a leader that halts in the middle of a batch applies each command once, when the intact member is back", async () => {
+  const ledgers = await start();
+  const { cluster } = ledgers;
+  await restartDamaged(ledgers, "n1");
+  await restartDamaged(ledgers, "n2");
+  cluster.crash("n3");
+  await cluster.clock.advance(5000);
+  const leader = await cluster.leader();
+
+  const calls = ["k099", "k100"].map((key) => leader.propose(Buffer.from(key)));
+
+  for (const call of await cluster.clock.settle(Promise.allSettled(calls)))
+    expect(call).toMatchObject({ reason: { outcome: "unknown" } });
+  await cluster.clock.advance(30_000);
+  expect(leader.status().waitingFor).toContain("quorate backup");
+  await cluster.boot("n3");
+  await cluster.clock.advance(120_000);
+  expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
+  expect((await cluster.clock.settle(leader.read(undefined))).answer).toEqual(["2"]);
+  expect(failuresOf(ledgers)).toEqual([]);
+});
+
+test("a member whose flush meets damage heals", async () => {
+  let damaged: Error | undefined;
+  let isDue = false;
+  const ledgers = await start({
+    change: (machine, id) => {
+      if (id !== "n2" || machine.durable === undefined) return machine;
+      const durable = loadWhenOpen(machine.durable, () => undefined);
+      const flush: typeof durable.flush = async (...given) => {
+        if (!isDue) return await durable.flush(...given);
+        throw (damaged = new RaftError("RAFT_CORRUPT", "a compaction has failed"));
+      };
+      const restore: typeof machine.restore = (chunks) => {
+        [isDue, damaged] = [false, undefined];
+        return machine.restore(chunks);
+      };
+      return { ...machine, restore, durable: { ...durable, flush, damage: () => damaged } };
+    },
+  });
+  isDue = true;
+
+  await ledgers.verify();
+
+  await ledgers.cluster.clock.advance(5000);
+  expect([isDue, failuresOf(ledgers)]).toEqual([false, []]);
+  expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
+});
+
+test("a member checks its files after its start and then hourly, at 1 MB per second", async () => {
+  const times: number[] = [];
+  let now = (): number => 0;
+  const checkAll = async (pace: (bytes: number) => Promise<void>): Promise<void> => {
+    const startedAt = now();
+    await pace(60_000_000).catch(() => undefined);
+    times.push(Math.round((now() - startedAt) / 1000));
+  };
+  const files = { checkAll, async drop() {}, async dropOthers() {}, async find() {} };
+  const { cluster } = await Ledgers.start({
+    size: 1,
+    change: (machine) => Object.assign(machine, { extension: { files } }),
+  });
+  now = () => cluster.clock.now();
+
+  await cluster.clock.advance(3_700_000);
+  expect(times).toHaveLength(1);
+  await cluster.clock.advance(100_000);
+
+  expect(times.slice(1)).toEqual([60]);
 });

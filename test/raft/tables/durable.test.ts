@@ -224,7 +224,7 @@ function sealed(path: string, value: Uint8Array): Uint8Array {
   return Buffer.concat([checksum, value]);
 }
 
-test("a damaged value is never returned, and makes the state count as missing after a restart", async () => {
+test("a damaged value is never returned, and the other values stay usable, also after a restart", async () => {
   const disk = new TestDisk();
   await flushBoth(await openOn(disk), 1);
   const damaged = Uint8Array.from(disk.records.get("data/0000000/left/3") ?? []);
@@ -236,10 +236,10 @@ test("a damaged value is never returned, and makes the state count as missing af
   expect(opened.index).toBe(1);
   expect(opened.left.get("2")).toBe(1);
   expect(() => opened.left.get("3")).toThrow(expect.objectContaining({ code: "RAFT_CORRUPT" }));
-  expect(() => opened.left.get("1")).toThrow(expect.objectContaining({ code: "RAFT_CORRUPT" }));
-  await expect(opened.tables.durable?.flush(2, [])).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
+  expect(opened.left.get("1")).toBe(1);
+  await opened.tables.durable?.flush(2, []);
   await opened.tables.durable?.close();
-  expect((await openOn(disk)).index).toBe(0);
+  expect((await openOn(disk)).index).toBe(2);
 });
 
 test.each(["snapshot", "range"] as const)(
@@ -338,7 +338,7 @@ test("records reports a record as damaged if changed bits in a filter of LevelDB
   await tables.durable?.close();
 });
 
-test("a damaged LevelDB database is kept until another state is written @slow", async () => {
+test("a damaged LevelDB database is kept until a whole other state is flushed @slow", async () => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-"));
   folders.push(folder);
   const first = await open(levelTables(folder));
@@ -357,7 +357,15 @@ test("a damaged LevelDB database is kept until another state is written @slow", 
     expect(tableIn(damaged)).toBe(table);
     await found.tables.durable?.close();
   }
+  const source = await openOn(new TestDisk());
+  await flushBoth(source, 1);
+  const interrupted = await open(levelTables(folder));
+  await interrupted.tables.restore(source.tables.snapshot());
+  await interrupted.tables.durable?.close();
+  const files = readdirSync(damaged);
+  rmSync(join(folder, "CURRENT"));
   const last = await open(levelTables(folder));
+  expect([tableIn(damaged), readdirSync(damaged)]).toEqual([table, files]);
   await flushBoth(last, 2);
   expect(existsSync(damaged)).toBe(false);
   await last.tables.durable?.close();

@@ -246,7 +246,7 @@ test("a state whose table file was cut off counts as missing @slow", async () =>
   expect((await withDamage((bytes) => bytes.subarray(0, 100))).index).toBe(0);
 });
 
-test("a state counts as missing after a compaction has met damage, although LevelDB writes nothing more @slow", async () => {
+test("the files stay after a compaction has met damage, and a restore works although LevelDB writes nothing more @slow", async () => {
   // The length of the first key now leads beyond its block.
   const side = await withDamage((bytes) => bytes.fill(0xff, 0, 3));
   expect(side.index).toBe(1);
@@ -261,7 +261,26 @@ test("a state counts as missing after a compaction has met damage, although Leve
 
   await expect(addFiles()).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
 
-  expect((await reopened(side, "any")).index).toBe(0);
+  await side.tables.restore((await sender(3)).tables.snapshot());
+  expect(await named(join(side.folder, "damaged"), /\.ldb$/)).toBeDefined();
+  await side.durable.flush(30, []);
+  expect(await readdir(side.folder)).not.toContain("damaged");
+  expect((await reopened(side, "any")).rows.get("last")).toBe("in the log");
+});
+
+test("a check of all files reports each read to its pace, and a file that a compaction removes is no damage @slow", async () => {
+  const side = await reopened(await sender(), "sender");
+  const paced: number[] = [];
+  await side.files.checkAll(async (bytes) => void paced.push(bytes));
+  const sizes = side.store.tableFiles().map(({ size }) => size);
+  expect(sizes.length).toBeGreaterThan(1);
+  expect(paced.reduce((sum, each) => sum + each)).toBeGreaterThanOrEqual(
+    sizes.reduce((sum, each) => sum + each),
+  );
+
+  await side.files.checkAll(() => side.store.clear({ start: "data/", end: "data0" }));
+
+  expect(side.durable.damage?.()).toBeUndefined();
 });
 
 test.each([

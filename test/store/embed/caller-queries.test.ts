@@ -180,7 +180,7 @@ test("store rule 400: a query whose result the caller drops reads a limited amou
   expect(logger.text.match(/library.buggy has thrown/g)).toHaveLength(1);
 });
 
-test("store rule 401: the member heals damage that a query has found", async () => {
+test("store rule 401: the member learns of damage that a query has found", async () => {
   const [data, logger] = [await temporaryFolder(), new Lines()];
   const snapshot = { everyEntries: 10, keepEntries: 1000 };
   const first = await open({ data, snapshot });
@@ -201,12 +201,11 @@ test("store rule 401: the member heals damage that a query has found", async () 
     await store.close();
     return await open({ data, logger });
   })();
-  expect(logger.text).not.toContain("RAFT_STATE_DAMAGED");
 
-  expect(await db.use(mine).sums()).toMatchObject({ all: 3 });
+  await expect(db.use(mine).sums()).rejects.toMatchObject({ code: "RAFT_STATE_DAMAGED" });
 
-  expect(logger.text).toContain("RAFT_STATE_DAMAGED");
-  expect(await inCaller(db.use(mine).sums)).toMatchObject({ place: "caller", all: 3 });
+  await logger.shows(/its state is damaged/);
+  expect(await db.get("other")).toMatchObject({ value: 29 });
 });
 
 test("store rule 401: queries go on while the member's thread crashes, and end when it closes", async () => {

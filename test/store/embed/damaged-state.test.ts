@@ -1,14 +1,21 @@
-/** `embed` and `quorate node` heal a damaged state, and give advice for all that they cannot heal (embedding rule 32). */
+/** `embed` and `quorate node` survive a damaged state, and give advice for all that they cannot heal (embedding rule 32). */
 // @module-tag slow
 
 import { once } from "node:events";
-import { readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { crc32 } from "node:zlib";
 import { assert, expect, onTestFinished, test, vi } from "vitest";
-import { connect, RaftError, type EmbedOptions } from "../../../src/index.ts";
+import {
+  connect,
+  defineMachine,
+  table,
+  type Embedded,
+  type EmbedOptions,
+  type RaftError,
+} from "../../../src/index.ts";
 import { fileStorage, MemoryNetwork, RaftNode } from "../../../src/raft/index.ts";
 import { LevelTableStore, levelTables } from "../../../src/raft/tables/level.ts";
-import { Restarts } from "../../../src/store/embed/restarts.ts";
 import { numberCodec } from "../../raft/tables/support.ts";
 import { PATIENCE_MS, Program, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
@@ -40,46 +47,53 @@ async function fill(options: EmbedOptions): Promise<void> {
 }
 
 test.each([
-  ["a query", /keys\/kept$/, true],
-  ["its start", /sessions/, false],
+  ["a command", /keys\/kept$/],
+  ["its start", /sessions/],
 ])(
-  "a cluster of one rebuilds its state from the log if %s meets damage",
-  async (_, pattern, thread) => {
+  "a cluster of one waits if %s meets damage, and its advice loses nothing if the log is whole",
+  async (_, pattern) => {
     const [data, logger] = [await temporaryFolder(), new Lines()];
     await fill({ data, snapshot: { everyEntries: 10, keepEntries: 1000 } });
     await damage(data, pattern);
+    const db = await start({ data, logger });
 
-    const db = await start({ data, logger, thread, timeoutMs: PATIENCE_MS });
+    const call = db.increment("kept", 1, { timeoutMs: 1000 }).then(
+      () => "done",
+      ({ outcome }: RaftError) => outcome,
+    );
 
-    expect(await db.get("kept")).toMatchObject({ value: 1 });
-    expect(logger.text).toMatch(/starts again .*RAFT_STATE_DAMAGED.*but not the log/);
-    expect(await ask(db, "/healthz")).toBe("200 ok\n");
+    await logger.shows(/applies no commands/);
+    const isInLog = pattern.test("keys/kept");
+    expect(await call).toBe(isInLog ? "unknown" : "rejected");
+    await db.close();
+    const { stdout, rescued } = await rescue(logger.text, data);
+    expect(stdout).not.toContain("Left out");
+    expect(await rescued.get("kept")).toMatchObject({ value: isInLog ? 2 : 1 });
   },
 );
 
-test("a cluster of one without old entries stops for good, keeps the damaged state, and its advice restores a backup", async () => {
+test("a cluster of one whose database cannot be opened keeps it, and its advice restores a backup", async () => {
   const folder = await temporaryFolder();
   const [data, backup] = [join(folder, "data"), join(folder, "backup")];
   await fill({ data, ...SHORT_LOG });
-  expect(await quorate("backup", backup, "--data", data, "--copies")).toMatchObject({ code: 0 });
-  await damage(data, /keys\/kept$/);
+  const state = join(data, "state");
+  flip(join(state, readdirSync(state).find((name) => name.startsWith("MANIFEST")) ?? ""), 10, 1);
   const db = await start({ data });
-  const failed = once(db.member, "error");
 
-  db.get("kept").catch(() => undefined);
+  const [{ message }] = (await once(db.member, "error")) as [RaftError];
 
-  const [{ message }] = (await failed) as [RaftError];
   expect(await ask(db, "/healthz")).toBe("503 stopped: RAFT_CORRUPT\n");
-  expect(readdirSync(join(data, "state/damaged")).join()).toContain(".ldb");
   await db.close();
+  const [found = "", save = ""] = Array.from(message.matchAll(/"quorate (.*?)"/g), ([, it]) => it);
+  const run = (command: string) =>
+    quorate(...command.split(" ").map((word) => ({ DIR: data, FILE: backup })[word] ?? word));
+  expect(await run(save)).toMatchObject({ code: 0 });
   renameSync(data, `${data}.old`);
-  const command = /move its data folder away, and run "quorate (.*)"/.exec(message)?.[1] ?? "";
-  const words = command.split(" ").map((word) => ({ DIR: data, FILE: backup })[word] ?? word);
-  expect(await quorate(...words)).toMatchObject({ code: 0 });
+  expect(await run(found)).toMatchObject({ code: 0 });
   expect(await (await start({ data })).get("kept")).toMatchObject({ value: 1 });
 });
 
-test("quorate node starts again after a command has met damage, and gets the state of another member", async () => {
+test("quorate node goes on after a command has met damage, and gets the state of another member", async () => {
   const { optionsOf, addressOf, peers } = await threeMembers();
   const { data } = optionsOf(1);
   const others = [2, 3].map((n) => start(optionsOf(n)));
@@ -89,7 +103,7 @@ test("quorate node starts again after a command has met damage, and gets the sta
 
   await (await others[0])?.increment("kept", 1, { timeoutMs: PATIENCE_MS });
 
-  await node.shows(/starts again .*RAFT_STATE_DAMAGED[^]*has received the snapshot/);
+  await node.shows(/state is damaged[^]*has replaced its state/);
   const client = connect({ endpoints: [addressOf(1)], timeoutMs: PATIENCE_MS });
   onTestFinished(() => client.close());
   const members = [1, 2, 3].map(() => ({ result: "equal" }));
@@ -126,8 +140,9 @@ test("the advice for a damaged log brings the member back", async () => {
   expect(await again.get("kept", { consistency: "local" })).toMatchObject({ value: 1 });
 });
 
-test("a member whose command fails because a damaged filter hides a record rebuilds its state", async () => {
+test("a member whose command fails because a damaged filter hides a record waits for another state", async () => {
   const folder = await temporaryFolder();
+  const logger = new Lines();
   const startNode = (everyEntries: number) => {
     const tables = levelTables(join(folder, "state"));
     const rows = tables.table("rows", numberCodec);
@@ -147,6 +162,7 @@ test("a member whose command fails because a damaged filter hides a record rebui
       id: "n1",
       members: [{ id: "n1", address: "n1:1" }],
       stateMachine,
+      logger,
       snapshot: { everyEntries, keepEntries: 100 },
       storage: fileStorage(folder),
       transport: new MemoryNetwork().transport("n1:1"),
@@ -154,18 +170,16 @@ test("a member whose command fails because a damaged filter hides a record rebui
   };
   const propose = async (command: string): Promise<string | undefined> => {
     const node = await startNode(command === "w" ? 1 : 1000);
-    const stopped = new Promise<RaftError | undefined>((resolve) =>
-      node.on("error", () => undefined).on("stopped", resolve),
-    );
-    await node
-      .ready()
-      .then(() => node.propose(Buffer.from(command)))
-      .catch(() => undefined);
+    // A member that waits never gets ready.
+    const halted = logger.shows(/applies no commands/);
+    const proposed = node.ready().then(() => node.propose(Buffer.from(command)));
+    await Promise.race([halted, proposed.catch(() => undefined)]);
     const flushedIndex = () => node.state.snapshot.lastIncluded.index;
     if (command === "w")
       await expect.poll(flushedIndex, { timeout: PATIENCE_MS }).toBe(node.state.lastApplied);
+    const { waitingFor } = node.status();
     await node.stop();
-    return (await stopped)?.code;
+    return waitingFor;
   };
   for (const command of ["w", "read", "read"]) await propose(command);
   for (const name of readdirSync(join(folder, "state")).filter((each) => each.endsWith(".ldb"))) {
@@ -176,16 +190,194 @@ test("a member whose command fails because a damaged filter hides a record rebui
     if (bytes.includes("row")) writeFileSync(path, bytes.fill(0, at - 8, at));
   }
 
-  expect([await propose("read"), await propose("read")]).toEqual(["RAFT_STATE_DAMAGED", undefined]);
+  expect(await propose("read")).toContain("its state is damaged");
 });
 
-test("a state that is damaged after each rebuild is rebuilt five times", async () => {
-  const [restarts, logger] = [new Restarts(), new Lines()];
-  const crash = () =>
-    restarts.pauseAfter(new RaftError("RAFT_STATE_DAMAGED", "damage"), logger, AbortSignal.abort());
+const bank = defineMachine("bank", {
+  tables: { accounts: table<{ owner: string }>() },
+  commands: {
+    open: ({ accounts }, id: string) => void accounts.set(id, { owner: `owner-${id}` }),
+    rename: ({ accounts }, id: string) =>
+      void accounts.set(id, { owner: `${accounts.get(id)?.owner}!` }),
+  },
+  queries: { owner: ({ accounts }, id: string) => accounts.get(id)?.owner },
+});
 
-  for (let n = 0; n < 5; n += 1) await crash();
+const IDS = Array.from({ length: 600 }, (_, n) => String(1000 + n));
 
-  await expect(crash()).rejects.toThrow("Move the data folder to another disk");
-  expect(logger.text.match(/\d+(?= ms)/g)).toEqual(["50", "100", "200", "400", "800"]);
+/** Leaves stopped members whose table files have the keys `IDS`, and whose logs lack them. */
+async function fillAll(members: readonly EmbedOptions[], put = putKey): Promise<void> {
+  const all = await startAll(members);
+  const [db] = all;
+  assert(db !== undefined);
+  await Promise.all(IDS.map((id) => put(db, id)));
+  for (let n = 0; n < 60; n += 1) await db.put("other", n);
+  for (const each of all) await each.ready();
+  await Promise.all(all.map((each) => each.close()));
+  // LevelDB turns its log into a table file.
+  for (const { data } of members) {
+    const store = new LevelTableStore(join(String(data), "state"));
+    await store.open({ isNew: false });
+    await store.close();
+  }
+}
+
+const putKey = (db: Embedded, id: string): Promise<unknown> => db.put(`key-${id}`, `value-${id}`);
+
+function startAll(members: readonly EmbedOptions[]): Promise<Embedded[]> {
+  return Promise.all(
+    members.map((each) => start({ timeoutMs: PATIENCE_MS, ...SHORT_LOG, ...each })),
+  );
+}
+
+function flip(path: string, at: number, bits: number): void {
+  const bytes = readFileSync(path);
+  writeFileSync(path, bytes.with(at, (bytes[at] ?? 0) ^ bits));
+}
+
+/** Flips bits in the table file that has this text, `offset` bytes after its start. */
+function flipAt(data: unknown, text: string, bits: number, offset = 0): void {
+  const state = join(String(data), "state");
+  const paths = readdirSync(state).flatMap((name) =>
+    name.endsWith(".ldb") ? join(state, name) : [],
+  );
+  const path = paths.findLast((each) => readFileSync(each).includes(text));
+  assert(path !== undefined);
+  flip(path, readFileSync(path).indexOf(text) + offset, bits);
+}
+
+/** Follows the advice in a text, checks that it changes no folder, and starts a cluster of one with the result. */
+async function rescue(text: string, ...folders: readonly string[]) {
+  const folder = await temporaryFolder();
+  const [file, data] = [join(folder, "backup"), join(folder, "data")];
+  const advice = /run "quorate (backup .*?)" with all their folders, and see "quorate help found"/;
+  const words = (advice.exec(text)?.[1] ?? "").split(" ");
+  const contents = () =>
+    folders
+      .flatMap((each) => readdirSync(each, { recursive: true, withFileTypes: true }))
+      .flatMap((each) => (each.isFile() ? join(each.parentPath, each.name) : []))
+      .map((path) => [path, crc32(readFileSync(path))]);
+  const before = contents();
+  const saved = await quorate(
+    ...words.flatMap((word) => ({ FILE: file, "DIR...": folders })[word] ?? word),
+  );
+  expect(saved).toMatchObject({ code: 0, stderr: "" });
+  expect(contents()).toEqual(before);
+  expect(await quorate("found", "--data", data, "--backup", file)).toMatchObject({ code: 0 });
+  return { stdout: saved.stdout, rescued: await start({ data, timeoutMs: PATIENCE_MS }) };
+}
+
+/** Returns the ids whose keys are missing or wrong. */
+async function wrongIn(db: Embedded): Promise<readonly string[]> {
+  const found = await Promise.all(IDS.map((id) => db.get(`key-${id}`)));
+  return IDS.filter((id, at) => found[at]?.value !== `value-${id}`);
+}
+
+test.each([
+  ["one bit has", 1, []],
+  ["two bits have", 3, ["1300"]],
+])(
+  "a cluster of one serves its other keys if %s flipped, and its advice names what is lost",
+  async (_, bits, lost) => {
+    const [data, logger] = [await temporaryFolder(), new Lines()];
+    await fillAll([{ data }]);
+    flipAt(data, "value-1300", bits);
+    const db = await start({ data, logger, ...SHORT_LOG });
+
+    await expect(db.get("key-1300")).rejects.toMatchObject({
+      code: "RAFT_STATE_DAMAGED",
+      outcome: "rejected",
+    });
+
+    expect(await db.get("key-1301")).toMatchObject({ value: "value-1301" });
+    for (let n = 0; n < 30; n += 1) await db.put("later", n);
+    await db.close();
+    const { stdout, rescued } = await rescue(logger.text, data);
+    expect(stdout.match(/(?<=the record "keys\/key-)\d+/g) ?? []).toEqual(lost);
+    expect(await wrongIn(rescued)).toEqual(lost);
+    expect(await rescued.get("later")).toMatchObject({ value: 29 });
+    expect(await rescued.verify()).toMatchObject({ outcome: "equal" });
+  },
+);
+
+test("a command that reads a damaged row fails without effect, and the commands next to it succeed", async () => {
+  const options = { data: await temporaryFolder(), machines: [bank] };
+  await fillAll([options], (db, id) => db.use(bank).open(id));
+  flipAt(options.data, "owner-1300", 1);
+  const accounts = (await start({ ...options, timeoutMs: PATIENCE_MS })).use(bank);
+
+  const calls = await Promise.allSettled(["1299", "1300", "1301"].map((id) => accounts.rename(id)));
+
+  const failed = { reason: { code: "RAFT_STATE_DAMAGED", outcome: "rejected" } };
+  expect(calls).toMatchObject([{ status: "fulfilled" }, failed, { status: "fulfilled" }]);
+  expect(await accounts.owner("1301")).toBe("owner-1301!");
+});
+
+test("two damaged members serve while the third is behind, and their advice takes each row from the other folder", async () => {
+  const [{ optionsOf }, logger] = [await threeMembers(), new Lines()];
+  const members = [1, 2, 3].map((n) => ({ ...optionsOf(n), logger }));
+  await fillAll(members);
+  // The members flush at different indexes.
+  const [first, second] = members.map((each, at) => ({
+    ...each,
+    snapshot: { everyEntries: 10 + 40 * at, keepEntries: 60 },
+  }));
+  assert(first !== undefined && second !== undefined);
+  const two = await startAll([first, second]);
+  for (let n = 0; n < 200; n += 1) await two[0]?.put("later", n);
+  await Promise.all(two.map((db) => db.close()));
+  await damage(first.data, /keys\/key-1100$/);
+  await damage(second.data, /keys\/key-1500$/);
+  const all = await startAll([first, second, ...members.slice(2)]);
+
+  for (const id of ["1100", "1500", "1300"])
+    for (const db of all.slice(0, 2)) db.get(`key-${id}`).catch(() => undefined);
+
+  await logger.shows(/its state is damaged[^]*its state is damaged/);
+  await all[0]?.put("last", 1);
+  expect(logger.text).not.toContain("stops:");
+  await Promise.all(all.map((db) => db.close({ timeoutMs: 1 })));
+  const { stdout, rescued } = await rescue(logger.text, ...members.map(({ data }) => data));
+  expect([stdout.includes("Left out"), await wrongIn(rescued)]).toEqual([false, []]);
+  expect(await rescued.get("last")).toMatchObject({ value: 1 });
+});
+
+test.each([
+  [1, undefined],
+  [1000, 59],
+])(
+  "the rescue takes no outdated row from an older folder: with %i old entries, it is %s",
+  async (keepEntries, value) => {
+    const [data, logger] = [await temporaryFolder(), new Lines()];
+    const older = join(await temporaryFolder(), "older");
+    await fillAll([{ data }]);
+    cpSync(data, older, { recursive: true });
+    const [db] = await startAll([{ data, snapshot: { everyEntries: 10, keepEntries } }]);
+    for (const key of ["key-1300", "other"]) for (let n = 0; n < 60; n += 1) await db?.put(key, n);
+    await db?.close();
+    await damage(data, /keys\/key-1300$/);
+    const damaged = await start({ data, logger });
+    await damaged.get("key-1300").catch(() => undefined);
+    await damaged.close();
+
+    const { stdout, rescued } = await rescue(logger.text, older, data);
+
+    expect(stdout.includes('Left out the record "keys/key-1300"')).toBe(value === undefined);
+    expect((await rescued.get("key-1300"))?.value).toBe(value);
+  },
+);
+
+test("a member finds a flipped bit in a key without a read, and heals", async () => {
+  const [{ optionsOf }, logger] = [await threeMembers(), new Lines()];
+  const members = [1, 2, 3].map((n) => ({ ...optionsOf(n), verifyEveryMs: 0 }));
+  await fillAll(members);
+  // The key becomes "othes", so the order of the keys stays right.
+  flipAt(optionsOf(1).data, "other", 1, "othe".length);
+
+  const [db] = await startAll(members.map((each, at) => (at === 0 ? { ...each, logger } : each)));
+
+  await logger.shows(
+    /its state is damaged in its database \(the file .*ldb is damaged[^]*has replaced its state/,
+  );
+  expect(await db?.verify()).toMatchObject({ outcome: "equal" });
 });

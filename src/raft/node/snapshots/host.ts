@@ -7,8 +7,14 @@ import type { Parts } from "../../parts/parts.ts";
 
 export interface SnapshotHost extends Host {
   readonly parts: Parts;
-  readonly damage: Host["damage"] & { readonly isFound: boolean; readonly mayHandOver: boolean };
-  /** Whether neither `apply`, a repair nor the flush of a capture is using the state machine. */
+  readonly damage: Host["damage"] & {
+    readonly isFound: boolean;
+    readonly mayHandOver: boolean;
+    readonly halt: string | undefined;
+  };
+  /** Halts the member if damage has caused this failure of a flush. Otherwise throws the error. */
+  readonly haltOn: (error: unknown) => void;
+  /** Whether neither `apply`, a repair nor the flush of a capture is using the state machine, and damage has not halted it. */
   readonly isMachineIdle: boolean;
   /** Whether the state of this member is wrong, or is being repaired. Such a state is sent to other members only at an operator's request. */
   readonly isStateWithheld: boolean;

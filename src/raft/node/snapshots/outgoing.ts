@@ -42,6 +42,9 @@ const MAX_ATTEMPTS = 5;
 /** Maximum time to wait for a response, in election timeouts. The minimum is one election timeout. */
 const MAX_PATIENCE = 8;
 
+/** The pause after a transfer of a damaged state has failed, in election timeouts. The next one will probably fail, too. */
+const DAMAGED_PAUSE = 20;
+
 /** A snapshot that is being sent to another member. */
 interface Transfer {
   readonly peer: NodeId;
@@ -81,6 +84,8 @@ export class Outgoing {
   readonly #needRecords = new Set<NodeId>();
   /** Number of files that receivers have found damaged, and that this member is checking. */
   #suspectFiles = 0;
+  /** When a transfer of the damaged state has last failed. */
+  #failedAt = -Infinity;
 
   constructor(settings: Settings, node: SnapshotHost, source: Source) {
     this.#settings = settings;
@@ -108,7 +113,9 @@ export class Outgoing {
   onIdle(): void {
     // An intact member should send its state.
     if (this.#suspectFiles > 0 || this.#node.damage.mayHandOver) return;
-    const { state } = this.#node;
+    const { state, damage } = this.#node;
+    const retryAt = this.#failedAt + DAMAGED_PAUSE * state.options.electionTimeoutMs;
+    if (damage.isFound && state.now < retryAt) return;
     for (const transfer of this.#transfers.values()) {
       if (transfer.sender !== undefined || transfer.isPostponed) continue;
       if (!this.#isUnsendable) this.#capture(transfer, this.#describe());
@@ -240,6 +247,12 @@ export class Outgoing {
     const { peer, request } = transfer;
     if (this.#transfers.get(peer) !== transfer) return;
     this.#transfers.delete(peer);
+    if (
+      !delivered &&
+      transfer.sender !== undefined &&
+      this.#settings.stateMachine.durable?.damage?.()
+    )
+      this.#failedAt = this.#node.state.now;
     if (transfer.sender?.needsRecords === true) this.#needRecords.add(peer);
     if (request === undefined) return;
     this.#node.report({ type: "snapshotSent", peer, id: request.snapshot.id, delivered });

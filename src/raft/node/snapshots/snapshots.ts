@@ -139,7 +139,7 @@ export class Snapshots implements Part {
       this.#publish("taken", input.index);
       node.report(input);
     });
-    node.track(reported);
+    node.track(reported.catch(node.haltOn));
   }
 
   #publish(type: "taken" | "restored", index: LogIndex): void {

@@ -13,6 +13,7 @@ import { snapshotId } from "../../parts/first-snapshot.ts";
 import { isFull } from "../../parts/disk-space.ts";
 import type { Settings, SnapshotPolicy } from "../options.ts";
 import { atLimit } from "../../util/bounds.ts";
+import { isRaftError } from "../../errors.ts";
 import { applyError } from "../failures.ts";
 import type { SnapshotHost } from "./host.ts";
 import { inChunks } from "../../interfaces/storage.ts";
@@ -61,10 +62,10 @@ interface Taking {
  *
  * Ends early when `isWanted` returns false, so the caller must check that before it uses a chunk. An
  * error of the state machine becomes `RAFT_APPLY_FAILED`, or is ignored if the snapshot is no longer wanted. If the snapshot
- * would change a value, `abandon` must make it unwanted.
+ * would change a value or meets damage, `abandon` must make it unwanted.
  */
 export function snapshotChunks(
-  machine: Pick<StateMachine, "snapshot">,
+  machine: Pick<StateMachine, "snapshot" | "durable">,
   index: LogIndex,
   { isWanted, abandon }: { readonly isWanted: () => boolean; readonly abandon: () => void },
   maxBytes?: number,
@@ -76,7 +77,8 @@ export function snapshotChunks(
         yield bytes;
       }
     } catch (cause) {
-      if (cause instanceof Unserializable) abandon();
+      const isDamage = isRaftError(cause, "RAFT_CORRUPT") && machine.durable?.damage?.();
+      if (cause instanceof Unserializable || isDamage) abandon();
       if (isWanted())
         throw applyError(`the state machine cannot take a snapshot at ${index}`, cause);
     }
@@ -234,6 +236,7 @@ export class SnapshotTaker {
   }
 
   #isPossible(): boolean {
+    if (this.#node.damage.halt !== undefined) return false;
     // Each turn asks, also those that only answer reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
