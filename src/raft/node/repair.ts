@@ -381,7 +381,7 @@ export class Damage {
     const pause = Math.min(MAX_PAUSE, FIRST_PAUSE * 2 ** (this.#attempts - 1));
     if (leader === undefined || this.#since(this.#triedAt) < pause) return undefined;
     const target = leadership && successorOf(this.#state, leadership, hasState)?.id;
-    // A halted leader serves nobody anyway, and `Availability` hands over if it can.
+    // A halted leader serves no clients anyway, and `Availability` hands over if it can.
     const keepsServing = leadership !== undefined && this.halt === undefined;
     if (leadership?.transfer || (keepsServing && target === undefined)) return undefined;
     this.#attempts += 1;

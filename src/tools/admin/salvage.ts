@@ -6,7 +6,6 @@
  */
 
 import { existsSync, readdirSync, readFileSync } from "node:fs";
-import { rename } from "node:fs/promises";
 import { join } from "node:path";
 import { codeOf } from "../../raft/errors.ts";
 import { isIntact } from "../../raft/tables/database.ts";
@@ -14,7 +13,7 @@ import * as format from "../../raft/tables/level-check.ts";
 import { isLog } from "../../raft/tables/level-database.ts";
 import { LevelTableStore, OLD_DATABASE } from "../../raft/tables/level.ts";
 import type { TableChange } from "../../raft/tables/records.ts";
-import { rm } from "../../raft/util/folders.ts";
+import { rename, rm } from "../../raft/util/folders.ts";
 
 /** The keys from `first` to `last`. In a damaged block, records can be missing or old. */
 export interface KeyGap {

@@ -157,7 +157,8 @@ test("a member whose flush meets damage heals", async () => {
 
 test("a member checks its files after its start and then hourly, at 1 MB per second", async () => {
   const times: number[] = [];
-  let now = (): number => 0;
+  let clock: { now(): number } | undefined;
+  const now = (): number => clock?.now() ?? 0;
   const checkAll = async (pace: (bytes: number) => Promise<void>): Promise<void> => {
     const startedAt = now();
     await pace(60_000_000).catch(() => undefined);
@@ -168,7 +169,7 @@ test("a member checks its files after its start and then hourly, at 1 MB per sec
     size: 1,
     change: (machine) => Object.assign(machine, { extension: { files } }),
   });
-  now = () => cluster.clock.now();
+  ({ clock } = cluster);
 
   await cluster.clock.advance(3_700_000);
   expect(times).toHaveLength(1);

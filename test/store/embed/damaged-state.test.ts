@@ -196,9 +196,9 @@ test("a member whose command fails because a damaged filter hides a record waits
 const bank = defineMachine("bank", {
   tables: { accounts: table<{ owner: string }>() },
   commands: {
-    open: ({ accounts }, id: string) => void accounts.set(id, { owner: `owner-${id}` }),
+    open: ({ accounts }, id: string) => accounts.set(id, { owner: `owner-${id}` }),
     rename: ({ accounts }, id: string) =>
-      void accounts.set(id, { owner: `${accounts.get(id)?.owner}!` }),
+      accounts.set(id, { owner: `${accounts.get(id)?.owner}!` }),
   },
   queries: { owner: ({ accounts }, id: string) => accounts.get(id)?.owner },
 });

@@ -122,7 +122,8 @@ export class Snapshots implements Part {
   }
 
   #onStateRequest(request: StateRequest | RepairRequest): void {
-    this.incoming.lostState.onRequest(request.from);
+    // A member that is being repaired has not lost its state, so this one must keep waiting and voting.
+    if (request.hasState !== true) this.incoming.lostState.onRequest(request.from);
     this.outgoing.onStateRequest(request);
     this.#node.wantTurn();
   }
