@@ -17,15 +17,20 @@ import { MemoryConnection } from "../transport/memory.ts";
 import { TcpTransport } from "../transport/tcp.ts";
 import { anything, throwIfInvalid } from "../util/check-options.ts";
 import { lineLogger } from "../util/logging.ts";
-import { DefinitionCalls, MemberCalls } from "./calls.ts";
+import { pause } from "../util/scope.ts";
+import { DefinitionCalls, MemberCalls, stoppedBy } from "./calls.ts";
 import { healthHandler, liveness, readiness } from "../util/http-responses.ts";
-import { withIdentity, withOwnAddress } from "./identity.ts";
+import { refusalToLeave, withIdentity, withOwnAddress } from "./identity.ts";
 import { limitOfClose, serviceSettingsOf } from "./options.ts";
 import type { ReplicateOptions, ServiceSettings } from "./options.ts";
+import { StorageWatch } from "./storage-watch.ts";
 import { guardVersion } from "./version-file.ts";
 import { prepareFolder } from "./prepare-folder.ts";
 
 type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "whileLeading">>;
+
+/** After its limit, `close` gives up a call of the storage that is this old, and looks for one at this interval. In milliseconds. */
+const [STUCK_MS, LOOK_MS] = [500, 20];
 
 /** @internal */
 export async function startReplica(options: Options) {
@@ -46,6 +51,7 @@ export async function startReplica(options: Options) {
   const { name = UNNAMED } = stateMachine;
   const { transport = new TcpTransport(settings.tcp), timeoutMs, consistency } = options;
   const { storage = fileStorage(settings.data, settings.storage) } = options;
+  const watch = new StorageWatch(storage, logger);
   const data = options.storage === undefined ? settings.data : undefined;
   const folder = new SharedFolder(settings);
   const unlock = data === undefined ? undefined : await lock(folder);
@@ -64,7 +70,8 @@ export async function startReplica(options: Options) {
       ? withOwnAddress(settings, data)
       : prepareFolder(settings, { name, isIdle }, logger));
     const own = await withIdentity(prepared, settings.data, (named) => (id = named));
-    const parts = { ...served, whileLeading, storage, transport, logger };
+    const ifEmpty = data === undefined ? await refusalToLeave(settings, name) : undefined;
+    const parts = { ...served, whileLeading, storage: watch.storage, transport, logger, ifEmpty };
     node = await RaftNode.start({ ...own, ...parts });
     logStart(node, logger, options.listen ?? own.address, data ?? "its own storage");
     if (data !== undefined) endNote = keepNote(node, settings, logger);
@@ -81,7 +88,7 @@ export async function startReplica(options: Options) {
     const member = new MemberCalls(node, client);
     const { propose, read, ready } = member;
     const calls = defined ? new DefinitionCalls(member, defined.machine) : { propose, read, ready };
-    return Object.assign(replicaOf(node, client, stop), calls);
+    return Object.assign(replicaOf(node, client, watch, stop), calls);
   } catch (error) {
     await stop();
     throw error;
@@ -134,26 +141,37 @@ function linkOf(node: RaftNode, transport: Transport, served: MachineWithClients
   };
 }
 
-function replicaOf(node: RaftNode, client: Calls, stop: () => Promise<void>) {
-  let health = liveness();
+function replicaOf(node: RaftNode, client: Calls, watch: StorageWatch, stop: () => Promise<void>) {
   let stopped: Promise<void> | undefined;
-  node.once("stopped", (failure) => {
-    // Only a restart of the process starts the member again.
-    health = liveness(failure?.code);
-    void client.close();
+  let isClosing = false;
+  node.onFailure = (failure) => void client.close(stoppedBy(failure));
+  node.once("stopped", () => void client.close());
+  // Only a restart of the process starts the member again. But it would also drop the last copy of deleted files.
+  const fatal = () => (node.hasLostFiles ? undefined : node.failure);
+  node.on("error", (error) => {
+    if (fatal() && !isClosing && node.listenerCount("error") === 1) throw error;
   });
-  const paths = { "/healthz": () => health, "/readyz": readiness(() => node) };
+  const paths = { "/healthz": () => liveness(fatal()?.code), "/readyz": readiness(() => node) };
   const close = async (options?: Pick<CallOptions, "timeoutMs">): Promise<void> => {
     const limit = limitOfClose(options);
-    await client.close();
-    await Promise.race([stopped ?? node.leave(), limit.ended()]);
-    await node.stop({ signal: limit.signal });
-    limit.dispose();
-    await (stopped ??= stop());
+    isClosing = true;
+    const closed = (async () => {
+      await client.close();
+      await Promise.race([stopped ?? node.leave(), limit.ended()]);
+      await node.stop({ signal: limit.signal });
+      await (stopped ??= stop());
+      return true;
+    })().finally(() => limit.dispose());
+    await Promise.race([closed, limit.ended()]);
+    while (!(await Promise.race([closed, pause(systemClock, LOOK_MS)]))) {
+      const call = watch.callOlderThan(STUCK_MS);
+      if (call) return node.logger.warn(`close gives up, and keeps the lock until ${call} ends`);
+    }
   };
   return {
     node,
-    handler: healthHandler(paths),
+    on: (event: "error", listener: (error: RaftError) => void) => void node.on(event, listener),
+    handler: healthHandler(systemClock, paths),
     close,
     [Symbol.asyncDispose]: close,
   };
