@@ -91,7 +91,7 @@ export async function checkAfterAborts(folder: string, names: readonly string[])
   }
 }
 
-/** Rejects like `checkTableFile`. LevelDB would take a damaged length for the end of the manifest, and delete the tables that follow. */
+/** Rejects like `checkTableFile`. A log has the same format. LevelDB would take a damaged length for the end of the manifest, and delete the tables that follow. */
 export async function checkManifest(path: string): Promise<void> {
   const pages: AsyncIterable<Buffer> = createReadStream(path);
   let rest = Buffer.alloc(0);

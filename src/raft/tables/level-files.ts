@@ -138,7 +138,7 @@ export class LevelFiles implements StateFiles {
     const error = TABLE.test(name) && (await this.#errorIn(name));
     // If it is gone, a compaction has taken the data to another file, whose new checksums would hide the damage.
     const isDamaged = error instanceof DamagedFile || codeOf(error) === "ENOENT";
-    if (isDamaged) this.#owner.onDamagedFile();
+    if (isDamaged) this.#owner.onDamage(new DamagedFile(join(this.#path, name), error));
     return isDamaged;
   }
 

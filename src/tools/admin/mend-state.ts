@@ -133,13 +133,14 @@ async function mend({ database, gaps }: Source, donors: readonly Source[]): Prom
   for await (const page of pagesOf(database, { first: "", last: "~~~" }))
     for (const [path, record] of page) {
       if (isRight(prefix + path, record)) continue;
-      const records = donors
+      // If the donors lack this key, the key itself is damaged, and the real one is missing.
+      const intact = donors
         .filter((donor) => !donor.gaps.some((gap) => covers(gap, path)))
-        .map((donor) => donor.database.store.get(donor.database.prefix + path));
-      const at = records.findIndex((each) => each === undefined || isRight(prefix + path, each));
-      await write([[prefix + path, records[at]]]);
+        .map((donor) => donor.database.store.get(donor.database.prefix + path))
+        .find((each) => each !== undefined && isRight(prefix + path, each));
+      await write([[prefix + path, intact]]);
       // Notes and kept memory are no part of the state.
-      if (at < 0 && !path.startsWith("~~"))
+      if (intact === undefined && !path.startsWith("~~"))
         lost.push(`the record ${nameOf(path)}: it is damaged, and lost`);
     }
   return lost;

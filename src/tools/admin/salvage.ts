@@ -5,13 +5,13 @@
  * abort the process. So each file is read on its own, the oldest first, and its changes are written to a new database.
  */
 
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { codeOf } from "../../raft/errors.ts";
 import { isIntact } from "../../raft/tables/database.ts";
 import * as format from "../../raft/tables/level-check.ts";
 import { isLog } from "../../raft/tables/level-database.ts";
-import { LevelTableStore, OLD_DATABASE } from "../../raft/tables/level.ts";
+import { filesIn, LevelTableStore, OLD_DATABASE } from "../../raft/tables/level.ts";
 import type { TableChange } from "../../raft/tables/records.ts";
 import { rename, rm } from "../../raft/util/folders.ts";
 
@@ -23,6 +23,8 @@ export interface KeyGap {
 
 const { Blocks, checksumOf, Cursor, expect, TAG_BYTES, TRAILER_BYTES } = format;
 
+const LENGTH_FLIPS = [0, ...Array.from({ length: 16 }, (_, bit) => 1 << bit)];
+
 /**
  * Replaces a damaged database by one that LevelDB can read, in which a damaged record still has a wrong checksum. Resolves with the damaged
  * blocks, or with `undefined` if it has changed nothing: the database is intact, or its list of files is lost. `isForced` also
@@ -32,7 +34,7 @@ export async function salvage(
   path: string,
   isForced = false,
 ): Promise<readonly KeyGap[] | undefined> {
-  const isAside = existsSync(join(path, OLD_DATABASE, "CURRENT"));
+  const isAside = (await filesIn(join(path, OLD_DATABASE))).some(isLog);
   const folder = isAside ? join(path, OLD_DATABASE) : path;
   const check = new Reader();
   try {
@@ -62,18 +64,24 @@ class Reader {
   /** Yields the changes of each file. A later change of a key replaces an earlier one. */
   *changesIn(folder: string): Generator<readonly TableChange[]> {
     const read = (name: string): Buffer => readFileSync(join(folder, name));
-    const { tables, firstLog } = this.#listIn(read(read("CURRENT").toString().trimEnd()));
+    const names = readdirSync(folder).toSorted();
+    const current = names.includes("CURRENT") && read("CURRENT").toString().trimEnd();
+    const manifests = names.filter((name) => name.startsWith("MANIFEST"));
+    const manifest = manifests.find((name) => name === current) ?? manifests.at(-1);
+    expect(manifest !== undefined);
+    this.isDamaged ||= manifest !== current;
+    const { tables, firstLog } = this.#listIn(read(manifest as string));
     for (const table of tables) {
       const name = `${String(table.number).padStart(6, "0")}.ldb`;
       const changes: TableChange[] = [];
       this.#orGap(table, () => {
-        expect(existsSync(join(folder, name)));
+        expect(names.includes(name));
         this.#readTable(read(name), table.first, changes);
       });
       // A table has the newest change of a key first.
       yield changes.toReversed();
     }
-    const logs = readdirSync(folder).filter((name) => isLog(name) && parseInt(name) >= firstLog);
+    const logs = names.filter((name) => isLog(name) && parseInt(name) >= firstLog);
     for (const name of logs.toSorted((left, right) => parseInt(left) - parseInt(right)))
       for (const batch of this.#recordsIn(read(name))) {
         const changes: TableChange[] = [];
@@ -113,9 +121,17 @@ class Reader {
     const { PAGE_BYTES, RECORD_HEADER_BYTES } = format;
     const parts: Buffer[] = [];
     for (let at = 0; at + RECORD_HEADER_BYTES <= file.length;) {
-      const end = at + RECORD_HEADER_BYTES + file.readUInt16LE(at + 4);
-      const typed = file.subarray(at + RECORD_HEADER_BYTES - 1, end);
-      if (end > file.length || !this.#correct(typed, file.readUInt32LE(at))) return;
+      const [checksum, length] = [file.readUInt32LE(at), file.readUInt16LE(at + 4)];
+      const typedOf = (size: number) =>
+        file.subarray(at + RECORD_HEADER_BYTES - 1, at + RECORD_HEADER_BYTES + size);
+      // The checksum does not cover the length, in which a bit can flip, too.
+      const size =
+        LENGTH_FLIPS.map((flip) => length ^ flip).find(
+          (each) => checksumOf(typedOf(each), typedOf(each).length) === checksum,
+        ) ?? length;
+      const [typed, end] = [typedOf(size), at + RECORD_HEADER_BYTES + size];
+      this.isDamaged ||= size !== length;
+      if (end > file.length || !this.#correct(typed, checksum)) return;
       parts.push(typed.subarray(1));
       // The type 1 is a whole record, and 4 is the last part of one.
       if (typed[0] === 1 || typed[0] === 4) yield Buffer.concat(parts.splice(0));

@@ -16,6 +16,7 @@ import {
 } from "../../../src/index.ts";
 import { fileStorage, MemoryNetwork, RaftNode } from "../../../src/raft/index.ts";
 import { LevelTableStore, levelTables } from "../../../src/raft/tables/level.ts";
+import type { TableChange } from "../../../src/raft/tables/records.ts";
 import { numberCodec } from "../../raft/tables/support.ts";
 import { PATIENCE_MS, Program, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
@@ -24,15 +25,22 @@ import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts"
 /** The log soon loses its beginning. */
 const SHORT_LOG = { snapshot: { everyEntries: 10, keepEntries: 1 } };
 
-/** Flips a bit of the records whose keys match, in the folder of a stopped member. */
-async function damage(data: string, pattern: RegExp): Promise<void> {
+/** Flips a bit of the records whose keys match, in the folder of a stopped member. With `ending`, changes the end of their keys instead. */
+async function damage(data: string, pattern: RegExp, ending?: string): Promise<void> {
   const store = new LevelTableStore(join(data, "state"));
   await store.open({ isNew: false });
   const found: (readonly [string, Uint8Array])[] = [];
   for await (const page of store.pages({ start: "data/", end: "data0", reverse: false }))
     found.push(...page.filter(([key]) => pattern.test(key)));
   expect(found).not.toEqual([]);
-  const changes = found.map(([key, value]) => [key, value.with(0, (value[0] ?? 0) ^ 1)] as const);
+  const changes = found.flatMap(([key, value]): TableChange[] =>
+    ending === undefined
+      ? [[key, value.with(0, (value[0] ?? 0) ^ 1)]]
+      : [
+          [key, undefined],
+          [key.slice(0, -ending.length) + ending, value],
+        ],
+  );
   await store.batch(changes, { sync: true });
   await store.close();
 }
@@ -250,7 +258,7 @@ function flipAt(data: unknown, text: string, bits: number, offset = 0): void {
 async function rescue(text: string, ...folders: readonly string[]) {
   const folder = await temporaryFolder();
   const [file, data] = [join(folder, "backup"), join(folder, "data")];
-  const advice = /run "quorate (backup .*?)" with all their folders, and see "quorate help found"/;
+  const advice = /"quorate (backup .*?)"/;
   const words = (advice.exec(text)?.[1] ?? "").split(" ");
   const contents = () =>
     folders
@@ -259,7 +267,7 @@ async function rescue(text: string, ...folders: readonly string[]) {
       .map((path) => [path, crc32(readFileSync(path))]);
   const before = contents();
   const saved = await quorate(
-    ...words.flatMap((word) => ({ FILE: file, "DIR...": folders })[word] ?? word),
+    ...words.flatMap((word) => ({ FILE: file, DIR: folders, "DIR...": folders })[word] ?? word),
   );
   expect(saved).toMatchObject({ code: 0, stderr: "" });
   expect(contents()).toEqual(before);
@@ -300,6 +308,30 @@ test.each([
   },
 );
 
+// LevelDB takes the first one for an interrupted write, and would delete the only copy.
+test.each<[string, RegExp, (bytes: Buffer) => number]>([
+  ["a record of LevelDB's log", /\.log$/, (bytes) => bytes.indexOf("value-1300")],
+  ["the name of its manifest", /^CURRENT/, () => 0],
+])("a cluster of one loses nothing if a bit flips in %s", async (_, name, placeIn) => {
+  const [data, logger] = [await temporaryFolder(), new Lines()];
+  const [first] = await startAll([{ data }]);
+  assert(first !== undefined);
+  await Promise.all(IDS.map((id) => putKey(first, id)));
+  for (let n = 0; n < 60; n += 1) await first.put("other", n);
+  await first.close();
+  const state = join(data, "state");
+  const path = join(state, readdirSync(state).find((each) => name.test(each)) ?? "");
+  flip(path, placeIn(readFileSync(path)), 16);
+
+  const db = await start({ data, logger });
+  const [{ message }] = (await once(db.member, "error")) as [RaftError];
+  await db.close();
+
+  const { stdout, rescued } = await rescue(message, data);
+  expect([stdout.includes("Left out"), await wrongIn(rescued)]).toEqual([false, []]);
+  expect(await rescued.get("other")).toMatchObject({ value: 59 });
+});
+
 test("a command that reads a damaged row fails without effect, and the commands next to it succeed", async () => {
   const options = { data: await temporaryFolder(), machines: [bank] };
   await fillAll([options], (db, id) => db.use(bank).open(id));
@@ -311,6 +343,24 @@ test("a command that reads a damaged row fails without effect, and the commands 
   const failed = { reason: { code: "RAFT_STATE_DAMAGED", outcome: "rejected" } };
   expect(calls).toMatchObject([{ status: "fulfilled" }, failed, { status: "fulfilled" }]);
   expect(await accounts.owner("1301")).toBe("owner-1301!");
+});
+
+test("a read ends no member if all three have lost the same key, and their advice names it", async () => {
+  const [{ optionsOf }, logger] = [await threeMembers(), new Lines()];
+  const members = [1, 2, 3].map((n) => ({ ...optionsOf(n), logger }));
+  await fillAll(members);
+  for (const { data } of members) await damage(data, /keys\/key-1300$/);
+  const all = await startAll(members);
+
+  await expect(all[0]?.get("key-1300")).rejects.toMatchObject({ code: "RAFT_STATE_DAMAGED" });
+
+  await all[0]?.put("last", 1);
+  expect(await all[1]?.get("key-1301")).toMatchObject({ value: "value-1301" });
+  expect(logger.text).not.toContain("stops:");
+  await Promise.all(all.map((db) => db.close({ timeoutMs: 1 })));
+  const { stdout, rescued } = await rescue(logger.text, ...members.map(({ data }) => data));
+  expect(stdout).toContain('Left out the record "keys/key-1300"');
+  expect(await wrongIn(rescued)).toEqual(["1300"]);
 });
 
 test("two damaged members serve while the third is behind, and their advice takes each row from the other folder", async () => {
@@ -366,6 +416,18 @@ test.each([
     expect((await rescued.get("key-1300"))?.value).toBe(value);
   },
 );
+
+test("the rescue names a record whose damaged key has passed a compaction, although no other folder has that key", async () => {
+  const [data, other] = [await temporaryFolder(), join(await temporaryFolder(), "other")];
+  await fillAll([{ data }]);
+  cpSync(data, other, { recursive: true });
+  await damage(data, /keys\/key-1300$/, "p");
+  await damage(other, /keys\/key-1500$/, "p");
+
+  const { stdout } = await rescue('"quorate backup FILE --copies --data DIR..."', data, other);
+
+  expect(stdout).toMatch(/Left out the record "keys\/key-1[35]0p"/);
+});
 
 test("a member finds a flipped bit in a key without a read, and heals", async () => {
   const [{ optionsOf }, logger] = [await threeMembers(), new Lines()];

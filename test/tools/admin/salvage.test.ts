@@ -63,7 +63,7 @@ test.each([/\.ldb$/, /\.log$/, /^MANIFEST/])(
     for (let n = 1; n <= 20; n += 1) {
       const copy = await copyOf(folder);
       change(copy, name, (bytes) => {
-        const at = name.test("MANIFEST") ? 7 + n : Math.floor((n * (bytes.length - 1)) / 20);
+        const at = name.test("MANIFEST") ? n : Math.floor((n * (bytes.length - 1)) / 20);
         return bytes.with(at, (bytes[at] ?? 0) ^ (1 << (n % 8)));
       });
 
