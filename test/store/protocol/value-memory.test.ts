@@ -10,7 +10,12 @@ import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-r
 import { decodeRequests } from "../../../src/raft/protocol/requests.ts";
 import { data, jsonIn } from "../../../src/store/http/shapes.ts";
 import { errorWith } from "../../../src/store/protocol/error-fields.ts";
-import { bare, snapshotOf, withHidden } from "../../../src/store/protocol/hidden-fields.ts";
+import {
+  bare,
+  Comparison,
+  snapshotOf,
+  withHidden,
+} from "../../../src/store/protocol/hidden-fields.ts";
 import { exactJson, plainCopyOf, plainFrom } from "../../../src/store/protocol/plain-data.ts";
 import { fromStored, toStored, valueToJson } from "../../../src/store/protocol/values.ts";
 import type { PlainValue } from "../../../src/store/protocol/values.ts";
@@ -44,6 +49,7 @@ const EXAMPLES = [
   { 1000: 1 },
   { 0: 1, 1000: 1, 2000: 1 },
   { $bytes: 1, $Map: 1, 1000: 1 },
+  { 4: 1, 20: 1, 36: 1, 52: 1 },
   nested((part) => [part]),
   nested((part) => ({ 4: part })),
   nested((part) => ({ 9: part })),
@@ -109,6 +115,37 @@ test.each(Object.entries(WAYS))(
     await fc.assert(property, { numRuns: examples.length + 6, examples, endOnFailure: true });
   },
 );
+
+/** Returns the shortest of five times in milliseconds. */
+async function timeOf(work: () => unknown): Promise<number> {
+  let shortest = Infinity;
+  for (let round = 0; round < 5; round += 1) {
+    const start = performance.now();
+    await work();
+    shortest = Math.min(shortest, performance.now() - start);
+  }
+  return shortest;
+}
+
+const withEvenNames = (prefix: string): PlainValue =>
+  Object.fromEntries(Array.from({ length: 1500 }, (_, at) => [`${prefix}${2 * at}`, 1]));
+
+test.each(Object.entries(WAYS))(
+  "%s takes no quadratic time if every second number is a name @slow",
+  async (_, convert) => {
+    const [numbered, named] = [withEvenNames(""), withEvenNames("a")];
+
+    const usualMs = await timeOf(() => convert(named));
+
+    expect(await timeOf(() => convert(numbered))).toBeLessThan(5 * usualMs + 10);
+  },
+);
+
+test("the copy of a row with numbers as names keeps its hidden fields", () => {
+  const { marked } = new Comparison("", { 1000: 1, newer: 2 }, { 1000: 1 });
+
+  expect(withHidden("", snapshotOf(marked), { 1000: 3 })).toEqual({ 1000: 3, newer: 2 });
+});
 
 test("an array with holes needs no memory for them @slow", async () => {
   const list = Object.assign([], { 1_000_000: 1 });
