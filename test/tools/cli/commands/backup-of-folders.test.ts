@@ -84,7 +84,8 @@ test.each([0, LAST - 2, LAST])(
 test("a backup is refused if the state is damaged and the log is compacted, and the damaged files stay", async () => {
   const { path, save } = await survivor();
   await flushState(path, LAST - 1);
-  rmSync(join(path, "state/CURRENT"));
+  for (const name of readdirSync(join(path, "state")))
+    if (name.startsWith("MANIFEST")) rmSync(join(path, "state", name));
   const before = filesIn(path);
 
   expect((await save()).stderr).toMatch(/^RAFT_CHANGE_UNSAFE: .* is damaged/);
