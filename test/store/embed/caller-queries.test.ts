@@ -8,9 +8,13 @@ import { inspect } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { connect, type Client, type EmbedOptions } from "../../../src/index.ts";
 import { codeOf } from "../../../src/raft/errors.ts";
+import { systemClock } from "../../../src/raft/interfaces/clock.ts";
+import { LevelHost } from "../../../src/raft/tables/level-host.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
+import { runWithTimeLimit } from "../../../src/store/member/machines/time-limit.ts";
+import { ReadTimer } from "../../../src/store/member/views.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
-import { greed, library, libraryIn } from "./books.ts";
+import { block, greed, library, libraryIn, limiter, tenant } from "./books.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
 import { makeLeader } from "../../support/leadership.ts";
 
@@ -27,9 +31,9 @@ async function open(options: EmbedOptions = {}) {
 
 /** Repeats a query until it has run in the caller's thread. */
 async function inCaller<Answer extends { place: string }>(query: () => Promise<Answer>) {
-  for (let left = 1000; ; left -= 1) {
+  for (const end = performance.now() + PATIENCE_MS; ;) {
     const answer = await query();
-    if (answer.place === "caller" || left === 0) return answer;
+    if (answer.place === "caller" || performance.now() > end) return answer;
   }
 }
 
@@ -178,6 +182,168 @@ test("store rule 400: a query whose result the caller drops reads a limited amou
 
   expect.soft(greed.rows).toBe(Math.floor(2 ** 24 / 500_000));
   expect(logger.text.match(/library.buggy has thrown/g)).toHaveLength(1);
+});
+
+test.each<[string, EmbedOptions, string]>([
+  ["in the caller", IN_THREAD, "linearizable"],
+  ["in the caller, with a read lease", IN_THREAD, "lease"],
+  ["in the caller of a member without a thread", {}, "linearizable"],
+  ["on a member without a thread", {}, "local"],
+])("store rule 403: a query sees no caller's context %s", async (_, options, consistency) => {
+  const db = await tenant.run("first", () => open(options));
+  const queries = db.use(mine, { consistency: consistency as "local" });
+  await queries.add(1);
+  const [seen, places] = [new Set<string>(), new Set<string>()];
+  const request = async (): Promise<void> => {
+    const own = tenant.getStore();
+    for (let round = 0; round < 200; round += 1) {
+      const { place, tenants } = await (round % 2 ? queries.tenantNow() : queries.tenantLater());
+      for (const each of tenants) seen.add(each);
+      places.add(place);
+    }
+    expect(tenant.getStore()).toBe(own);
+  };
+
+  await Promise.all(Array.from({ length: 8 }, (_each, n) => tenant.run(`t${n}`, request)));
+
+  expect([...seen]).toEqual([""]);
+  expect(places).toContain(consistency === "local" ? "member" : "caller");
+});
+
+test.each(
+  ["a flush", "its signal", "the end of the member"].flatMap((cause) => [
+    ["limited", cause] as const,
+    ["strict", cause] as const,
+  ]),
+)(
+  "store rule 404: each read of the query %s settles if %s drops it, and the service goes on",
+  async (name, cause) => {
+    const db = await open(OFTEN);
+    await db.use(mine).add(150);
+    await inCaller(db.use(mine).total);
+    const [fatal, stop] = [fatalErrors(), new AbortController()];
+    // The listeners of many services end the process.
+    process.on("unhandledRejection", (error) => process.emit("uncaughtException", error as Error));
+    const onHandled = () =>
+      process.emit("uncaughtException", new Error(`Node would warn after ${cause}`));
+    process.on("rejectionHandled", onHandled);
+    onTestFinished(() => void process.off("rejectionHandled", onHandled));
+    let hasRun = false;
+    limiter.taken = 0;
+    limiter.onTaken = async () => {
+      hasRun = true;
+      if (cause === "its signal") return stop.abort();
+      if (cause !== "a flush") return await db.close();
+      // The rounds must not cancel each other out.
+      for (let round = 0; round < 60; round += 1) await db.use(mine).lend(0);
+      await inCaller(db.use(mine).total);
+    };
+
+    const place = await db.use(mine, { signal: stop.signal })[name]().catch(codeOf);
+
+    expect([hasRun, place]).toEqual([true, expect.stringMatching(/member|ABORTED|STOPPED/)]);
+    await expect.poll(() => limiter.taken).toBe(0);
+    await setImmediate();
+    expect(fatal).toEqual([]);
+    void Promise.reject(new Error("a bug of the service"));
+    await expect.poll(() => fatal).toEqual(["a bug of the service"]);
+  },
+);
+
+/** Lets each read of a book from this store take `disk.ms`, and counts those that are delayed. */
+function slowDown({ prototype }: typeof LevelHost | typeof LevelTableStore, disk: { ms: number }) {
+  const [get, delayed] = [Reflect.get(prototype, "get"), { reads: 0 }];
+  prototype.get = function (key: string) {
+    if (disk.ms > 0 && key.includes("books")) [delayed.reads] = [delayed.reads + 1, block(disk.ms)];
+    return get.call(this, key);
+  };
+  onTestFinished(() => void (prototype.get = get));
+  return delayed;
+}
+
+test.each([
+  [60, 1],
+  [10, 6],
+])(
+  "store rule 405: if a read takes %d ms, the caller waits for at most %d, until the disk is fast again",
+  async (ms, most) => {
+    const options = { ...OFTEN, data: await temporaryFolder(), commandTimeoutMs: PATIENCE_MS };
+    const first = await open(options);
+    await first.use(mine).add(450);
+    for (let n = 0; n < 30; n += 1) await first.put("other", n);
+    await first.close();
+    const [db, disk] = [await open(options), { ms: 0 }];
+    const [ofCaller, ofMember] = [slowDown(LevelHost, disk), slowDown(LevelTableStore, disk)];
+    await inCaller(db.use(mine).total);
+
+    disk.ms = ms;
+    // These take several times as long as the caller waits before it asks for the pace.
+    for (let at = 0; ms * at < 3500; at += 7)
+      expect(await db.use(mine).many(at, 7)).toEqual({ place: "member", found: 7 });
+
+    expect(ofCaller.reads).toBeLessThanOrEqual(most);
+    expect(ofMember.reads).toBeGreaterThan(50);
+    disk.ms = 0;
+    expect(await inCaller(() => db.use(mine).many(440, 7))).toEqual({ place: "caller", found: 7 });
+  },
+);
+
+test("store rule 405: queries return to a caller that has dropped its changes while the disk was slow", async () => {
+  const db = await open({ commandTimeoutMs: PATIENCE_MS });
+  const [queries, disk] = [db.use(mine), { ms: 0 }];
+  slowDown(LevelHost, disk);
+  await inCaller(queries.total);
+  limiter.onTaken = async () => {
+    disk.ms = 60;
+    await queries.one("cold");
+    disk.ms = 0;
+    // The open query needs the former row, which the caller may not read now. And a rare query would not fetch so large a change.
+    await db.put("library/books/large", { shelf: "a", copies: 1, text: "x".repeat(300_000) });
+    for (const end = performance.now() + 1200; performance.now() < end;) await queries.total();
+  };
+
+  await queries.limited();
+
+  // The member's next flush would hide the bug, but that takes longer.
+  const often = { interval: 1, timeout: 12_000 };
+  await expect.poll(() => queries.total(), often).toEqual({ place: "caller", total: 1 });
+});
+
+test("store rule 405: a read counts as slow if the time limit of its query interrupts it", () => {
+  const timer = new ReadTimer(systemClock);
+
+  expect(() => runWithTimeLimit(() => timer.time(() => block(PATIENCE_MS)), 100)).toThrow(
+    "timed out",
+  );
+
+  expect(timer.slowReads).toBe(1);
+});
+
+test("store rule 405: queries stay away longer if the disk is slow again soon", async () => {
+  const db = await open({ commandTimeoutMs: PATIENCE_MS });
+  const [queries, disk] = [db.use(mine), { ms: 0 }];
+  slowDown(LevelHost, disk);
+  const timeAway = async (key: string): Promise<number> => {
+    const startedAt = performance.now();
+    disk.ms = 60;
+    await queries.one(key);
+    disk.ms = 0;
+    expect(await inCaller(queries.total)).toMatchObject({ place: "caller" });
+    return performance.now() - startedAt;
+  };
+  await inCaller(queries.total);
+  await timeAway("cold");
+
+  expect(await timeAway("colder")).toBeGreaterThan(4000);
+});
+
+test("store rule 405: with queriesInCaller: false, the member runs all queries", async () => {
+  const db = await open({ ...IN_THREAD, queriesInCaller: false });
+  await db.use(mine).add(1);
+
+  for (const consistency of ["linearizable", "lease"] as const)
+    for (let round = 0; round < 200; round += 1)
+      expect(await db.use(mine, { consistency }).one("0")).toMatchObject({ place: "member" });
 });
 
 test("store rule 401: the member learns of damage that a query has found", async () => {
