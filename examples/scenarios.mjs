@@ -1,4 +1,4 @@
-// Four scripted failures in a simulated cluster: a lost write, a stale read, an interrupted transfer, and Figure 8 of the Raft paper.
+// Four scripted failures: a lost write, a stale read, an interrupted transfer, and Figure 8 of the Raft paper.
 // Run it: node examples/scenarios.mjs
 
 import assert from "node:assert/strict";
@@ -34,7 +34,7 @@ await scenario({ machine: bank }, async (cluster) => {
 });
 console.log("only a local read can be stale");
 
-// The leader crashes while it hands over, and its request to campaign arrives late.
+// The leader crashes while it hands over, and its message is late.
 await scenario({ machine: bank, members: 5 }, async (cluster) => {
   const old = await cluster.leader();
   await old.propose("deposit", 7);

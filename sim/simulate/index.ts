@@ -25,4 +25,4 @@ export type {
 export { scenario } from "./scenario/scenario.ts";
 export type { ScenarioOptions } from "./scenario/scenario.ts";
 export { simulate } from "./simulate.ts";
-export type { FaultProfile } from "../simulator/schedule/schedule.ts";
+export type { FaultProfile } from "../simulator/schedule/action.ts";

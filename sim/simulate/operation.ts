@@ -38,6 +38,7 @@ export type Request =
       readonly consistency: "linearizable" | "local";
     };
 
+/** @internal */
 export interface CustomOperation extends ClientOperation {
   readonly request: Request;
   /** The result or the answer at the time of the response, if `outcome` is `"ok"`. */

@@ -30,8 +30,8 @@ import type {
 } from "../../src/raft/interfaces/state-machine.ts";
 import type { AnyDefinition, CommandsOf, StatesOf } from "../../src/raft/json/definition.ts";
 import { machineRule } from "../../src/store/protocol/define-machine.ts";
-import { PROFILES, type FaultProfile } from "../simulator/schedule/schedule.ts";
-import type { ActionType } from "../simulator/schedule/action.ts";
+import { PROFILES } from "../simulator/schedule/schedule.ts";
+import type { ActionType, FaultProfile } from "../simulator/schedule/action.ts";
 import { isKept, type DefinitionCalls } from "./operation.ts";
 import { innerOf } from "./state-machine/definition-checks.ts";
 import type { ExtendedMachine } from "../../src/raft/interfaces/extension.ts";

@@ -11,6 +11,10 @@ export type Target =
 
 export type MessageType = PeerMessage["type"];
 
+/** The profiles that only choose faults, and so work with any state machine. */
+export type FaultProfile =
+  "default" | "calm" | "network" | "disk" | "clock" | "crash" | "snapshots" | "tiny" | "members";
+
 /** The actions of a platform. `count` instances are the target and those after it. */
 export type PlatformAction =
   /** Asks the target to found the cluster, and then other instances, until there is a leader. */

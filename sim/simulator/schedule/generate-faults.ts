@@ -12,8 +12,8 @@ import {
 } from "./generate-members.ts";
 import { drawReplacements } from "./generate-replacements.ts";
 import type { Rng } from "../util/random.ts";
-import { TRIGGER_EVENTS, type Fault, type FaultProfile, type When } from "./schedule.ts";
-import { DAMAGED_RECORDS, SMALL_BYTES } from "./action.ts";
+import { TRIGGER_EVENTS, type Fault, type When } from "./schedule.ts";
+import { DAMAGED_RECORDS, SMALL_BYTES, type FaultProfile } from "./action.ts";
 import type {
   Action,
   ActionType,

@@ -3,6 +3,7 @@
  * strong they are, the limits, and the behaviour of the clients ("swarm testing").
  */
 
+import type { FaultProfile } from "./action.ts";
 import type { NodeLimits, SnapshotPolicy } from "../../../src/raft/node/options.ts";
 import { MAX_CHUNK_BYTES } from "../../../src/raft/interfaces/storage.ts";
 import { drawFaults } from "./generate-faults.ts";
@@ -15,7 +16,6 @@ import type {
   ClientPlan,
   ClockModel,
   DiskModel,
-  FaultProfile,
   NetworkModel,
   PlannedOperation,
   Profile,

@@ -1,8 +1,8 @@
 /** Patterns: groups of faults that belong together. Most are known from the literature. */
 
 import type { Rng } from "../util/random.ts";
-import type { Fault, FaultProfile, RaftSettings, Schedule, When } from "./schedule.ts";
-import type { Action, Target } from "./action.ts";
+import type { Fault, RaftSettings, Schedule, When } from "./schedule.ts";
+import type { Action, Target, FaultProfile } from "./action.ts";
 
 export interface FaultContext {
   readonly profile: FaultProfile;

@@ -167,11 +167,6 @@ export const PROFILES = [
  * `mistakes` changes its code without a version.
  */
 export type Profile = (typeof PROFILES)[number];
-/** The profiles that only choose faults, and so work with any state machine. */
-export type FaultProfile = Exclude<
-  Profile,
-  "raft" | "platform" | "stopwatch" | "indexes" | "releases" | "definitions" | "mistakes"
->;
 
 /** See `cluster/accidents.ts`. */
 export type Accident =
