@@ -235,11 +235,10 @@ async function run(
   const problem = file && writeOutput(file, reportHtml(outcome, events, name));
   if (violation === undefined) return throwIfInvalid(problem === undefined ? [] : [problem]);
   const report = problem ?? file ?? 'add report: "run.html" to see the run in a browser';
-  const story = storyOf(schedule, violation, events, true);
   throw new SimulationError({
     seed,
     violation,
-    story,
+    story: storyOf(schedule, violation, events, true),
     cause: subject.finder.cause ?? thrown,
     state: subject.finder.failedState,
     report,
