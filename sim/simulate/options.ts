@@ -311,12 +311,7 @@ const rules: Rules<keyof SimulateOptions<StateMachine>> = {
   runs: integer(1, 1_000_000),
   seed: integer(0),
   members: integer(1, 7),
-  profile: oneOf(
-    ...PROFILES.filter(
-      (name) =>
-        !["raft", "platform", "stopwatch", "indexes", "releases", "definitions"].includes(name),
-    ),
-  ),
+  profile: oneOf(...PROFILES.slice(0, PROFILES.indexOf("raft"))),
   durationMs: integer(100, 3_600_000),
   callsPerSecond: integer(1, 1000),
   shrinkRuns: integer(0, 100_000),

@@ -141,6 +141,7 @@ export interface OtherOptions {
   readonly limits: Partial<Pick<Limits, "maxSessions" | "sessionTimeoutMs">>;
 }
 
+/** Those before `raft` only choose faults. */
 export const PROFILES = [
   "default",
   "calm",
