@@ -9,7 +9,8 @@ import { withMissedChange } from "../schedule/generate-members.ts";
 import { generateForPlatform } from "../schedule/generate-platform.ts";
 import { allowsLeases } from "../schedule/leases.ts";
 import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
-import { HEAVY_DRILLS, LIGHT_DRILLS, type Profile, type Schedule } from "../schedule/schedule.ts";
+import { HEAVY_DRILLS, LAST_DRILL, LIGHT_DRILLS } from "../schedule/schedule.ts";
+import type { Profile, Schedule } from "../schedule/schedule.ts";
 import { withUpkeep } from "../schedule/upkeep.ts";
 import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts";
 import { hostile } from "../store/features/hostile/hostile.ts";
@@ -72,7 +73,7 @@ function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptio
     reportsCrashes: true,
     drills: [
       ...rng.shuffled(LIGHT_DRILLS).slice(0, 14),
-      ...(profile === "stopwatch" ? [rng.pick(HEAVY_DRILLS)] : []),
+      ...(profile === "stopwatch" ? ([rng.pick(HEAVY_DRILLS), LAST_DRILL] as const) : []),
     ],
   };
 }

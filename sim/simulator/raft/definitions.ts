@@ -9,7 +9,10 @@ import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
 import { jsonCommand } from "../../../src/raft/json/commands.ts";
 import type { AnyDefinition, AnyRun } from "../../../src/raft/json/definition.ts";
+import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import { Machine } from "../../../src/raft/json/machine.ts";
+import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
+import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import type {
   Application,
@@ -18,6 +21,7 @@ import type {
   Workload,
   WorkloadWorld,
 } from "../cluster/application.ts";
+import type { Backup } from "../cluster/recovery.ts";
 import { codeFor } from "../cluster/rollout.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { ApplicationChecks } from "../safety/application-checks.ts";
@@ -30,6 +34,7 @@ import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
 import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { describeValue, differenceOf, isObject } from "../util/values.ts";
+import { administer } from "./administrator.ts";
 import { withoutSessions } from "./noted-machine.ts";
 import { describeRefusal, FAILED, ProgramModel } from "./program-model.ts";
 import {
@@ -52,6 +57,8 @@ const [BROKEN_SLOT, MENDED_AT_MS] = [1, 5000];
 const BROKEN = "broken";
 /** Time in milliseconds that each step of a snapshot, a comparison or a batch takes in a seed with slices. */
 const STEP_MS = 10;
+/** The position before the first command. */
+const NOTHING = { count: 0, version: 1 };
 /** The codes with which faults can end any call. */
 const FAULT_CODES = /^RAFT_(TIMEOUT|ABORTED|STOPPED|OVERLOADED|NO_SPACE)$/;
 
@@ -132,6 +139,11 @@ export class DefinitionsApplication implements Application<DirectCall> {
     };
     if (schedule.deployAtMs !== undefined)
       scheduler.after(1000 * (schedule.durationMs - 1), KIND.fault, undefined, finishRelease);
+    if (hasAdministrator(schedule))
+      void administer(world, {
+        onAnswer: (who, answer) => this.#checkAnswer(who, remoteAnswer(answer), NOTHING),
+        onBackup: (who, backup) => this.#checkBackup(who, backup),
+      });
     return this.#replicas.workload(world, this.#send, MENDED_AT_MS);
   }
 
@@ -405,6 +417,18 @@ export class DefinitionsApplication implements Application<DirectCall> {
     this.#ghost.onChecked("compared");
   }
 
+  async #checkBackup(who: string, { captured, chunks }: Backup): Promise<void> {
+    const restored = stateMachineOf(this.#definitionOf(who, () => false));
+    const { stateMachine } = withClients(restored);
+    await restoreBackup(stateMachine, { ...captured, chunks: inTurn(chunks) });
+    const { state, version } = restored.machine;
+    const count = countOf(state.value);
+    this.#model.checkState("safe-recovery", who, state.value, version);
+    for (const [index, least] of this.#counts)
+      if (index <= captured.index && count < least)
+        this.#report("safe-recovery", `${who} has ${count} commands, expected at least ${least}`);
+  }
+
   readonly #report = (property: string, text: string): void =>
     this.#ghost.report(property, text, undefined);
 }
@@ -449,6 +473,13 @@ async function recordsOf(machine: Machine): Promise<string> {
 
 function hasBrokenMember({ seed, programSeed = seed, nodes, founders }: Schedule): boolean {
   return nodes >= 3 && founders === undefined && new Program(programSeed).features.has("broken");
+}
+
+function hasAdministrator(schedule: Schedule): boolean {
+  const isDrawn = new Rng(schedule.programSeed ?? schedule.seed, "has administrator").chance(
+    600_000,
+  );
+  return isDrawn && schedule.founders === undefined && !hasBrokenMember(schedule);
 }
 
 /** In half of its seeds, the broken code works until its member leads. */

@@ -128,8 +128,11 @@ export const LIGHT_DRILLS = [
   "rate-limit",
   "cron",
 ] as const;
-export type DrillName = (typeof LIGHT_DRILLS | typeof HEAVY_DRILLS)[number];
-export const DRILL_NAMES: readonly DrillName[] = [...LIGHT_DRILLS, ...HEAVY_DRILLS];
+/** Each seed of the profile `stopwatch` ends with this drill. */
+export const LAST_DRILL = "administration";
+
+export type DrillName = (typeof LIGHT_DRILLS | typeof HEAVY_DRILLS)[number] | typeof LAST_DRILL;
+export const DRILL_NAMES: readonly DrillName[] = [...LIGHT_DRILLS, ...HEAVY_DRILLS, LAST_DRILL];
 
 /** Options of the core. */
 export type RaftSettings = RaftTuning &

@@ -27,6 +27,9 @@ export interface Line {
  */
 const CODE = /^\s*(?=\S)(?![\s()[\]{};,]*$|import |export [{*]|\/\/|else \{$)(export |static )?/;
 
+/** Matches a function that is empty or only returns a literal, such as the default of a callback. */
+const EMPTY = /^[\w ]*\([\w, ]*\) (\{ *\}|=> (undefined|true|false|0))$/;
+
 /**
  * Returns the lines of code in a compiled script without comments. `runs` has the ranges of each thread that has loaded the script. A
  * line has run if its first character has.
@@ -52,9 +55,17 @@ export function linesOf(
   return lines;
 }
 
-/** Returns the names of the functions that no thread has called. A callback without a name counts as a part of the function around it. */
-export function uncalledIn(threads: readonly (readonly FunctionCoverage[])[]): readonly string[] {
-  const all = threads.flat().filter(({ functionName }) => /^[^<]/.test(functionName));
+/**
+ * Returns the names of the functions of a script that no thread has called. A callback without a name counts as a part of the function
+ * around it, and a function that does nothing does not count.
+ */
+export function uncalledIn(
+  script: string,
+  threads: readonly (readonly FunctionCoverage[])[],
+): readonly string[] {
+  const counts = ({ functionName, ranges: [whole] }: FunctionCoverage): boolean =>
+    /^[^<]/.test(functionName) && !EMPTY.test(script.slice(whole?.startOffset, whole?.endOffset));
+  const all = threads.flat().filter(counts);
   const placeOf = ({ ranges: [whole] }: FunctionCoverage) =>
     `${whole?.startOffset} ${whole?.endOffset}`;
   const called = new Set(all.filter(({ ranges }) => ranges[0]?.count !== 0).map(placeOf));

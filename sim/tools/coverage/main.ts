@@ -13,11 +13,14 @@ import { gapsIn, linesOf, uncalledIn, type FunctionCoverage, type Line } from ".
 import { canBeSimulated, mustBeCalled } from "./scope.ts";
 
 const SEEDS = 600;
+/** Few mixed seeds have drills, and some calls are only made there. */
+const SEEDS_WITH_DRILLS = 12;
 
 const USAGE = `usage: npm run tool -- coverage [--lines] [options of npm run sim]
 
-Runs the first ${SEEDS} mixed seeds, unless --runs or --profile say otherwise. Prints the functions that
-they have not called, and for each folder of src how many of the lines that can be simulated have run.
+Runs the first ${SEEDS} mixed seeds and ${SEEDS_WITH_DRILLS} of the profile stopwatch, unless options choose other seeds.
+Prints the functions that they have not called, and for each folder of src how many of the lines
+that can be simulated have run.
 
   --lines   also lists the lines that have not run
 `;
@@ -45,9 +48,9 @@ function main(args: readonly string[]): number {
   if (!has("--runs") && !has("--schedule")) options.push(`--runs=${SEEDS}`);
   if (!has("--profile") && !has("--schedule")) options.push("--profile=mixed");
   compile(folder);
-  const command = [join(folder, "dist/sim/main.js"), "--shrink=0", ...options];
-  const env = { ...process.env, NODE_V8_COVERAGE: join(folder, "v8") };
-  const { status } = spawnSync(process.execPath, command, { env, stdio: "inherit" });
+  let status = simulate(folder, options);
+  if (isUsual && status === 0)
+    status = simulate(folder, [...options, "--profile=stopwatch", `--runs=${SEEDS_WITH_DRILLS}`]);
   if (status !== 0 && status !== 1) return status ?? 1;
   const files = filesIn(folder);
   const missed = [...files].flatMap(([path, { uncalled }]) => {
@@ -60,6 +63,13 @@ function main(args: readonly string[]): number {
     "Let the simulator call these functions, delete them, or give a reason in sim/tools/coverage/scope.ts.\n",
   );
   return 1;
+}
+
+/** Runs a batch, and returns its exit code. Of two equal options, the last one counts. */
+function simulate(folder: string, options: readonly string[]): number | null {
+  const command = [join(folder, "dist/sim/main.js"), "--shrink=0", ...options];
+  const env = { ...process.env, NODE_V8_COVERAGE: join(folder, "v8") };
+  return spawnSync(process.execPath, command, { env, stdio: "inherit" }).status;
 }
 
 function print(text: string): 0 {
@@ -91,9 +101,10 @@ function filesIn(folder: string): ReadonlyMap<string, FileCoverage> {
     const runs = threads.map((functions) => functions.flatMap(({ ranges }) => ranges));
     const map = JSON.parse(read("dist/src", `${name}.map`)) as SourceMapPayload;
     const path = name.replaceAll(sep, "/").replace(/js$/, "ts");
-    const lines = linesOf(read("dist/src", name), map, runs);
+    const script = read("dist/src", name);
+    const lines = linesOf(script, map, runs);
     const isMissing = threads.length === 0 && lines.length > 0;
-    files.set(path, { lines, uncalled: isMissing ? ["*"] : uncalledIn(threads) });
+    files.set(path, { lines, uncalled: isMissing ? ["*"] : uncalledIn(script, threads) });
   }
   return files;
 }

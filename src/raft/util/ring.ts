@@ -15,7 +15,6 @@ export class Ring<Value> {
   #slots: (Value | undefined)[] = [];
   #lowest: number;
   #end: number;
-  #size = 0;
 
   constructor(lowest: number) {
     this.#lowest = lowest;
@@ -32,10 +31,6 @@ export class Ring<Value> {
     return this.#end;
   }
 
-  get size(): number {
-    return this.#size;
-  }
-
   get(number: number): Value | undefined {
     if (number < this.#lowest || number >= this.#end) return undefined;
     return this.#slots[number % this.#slots.length];
@@ -47,9 +42,7 @@ export class Ring<Value> {
    */
   set(number: number, value: Value): void {
     if (number - this.#lowest >= this.#slots.length) this.#grow(number - this.#lowest + 1);
-    const at = number % this.#slots.length;
-    if (this.#slots[at] === undefined) this.#size += 1;
-    this.#slots[at] = value;
+    this.#slots[number % this.#slots.length] = value;
     this.#end = Math.max(this.#end, number + 1);
   }
 
@@ -57,7 +50,6 @@ export class Ring<Value> {
   delete(number: number): void {
     if (this.get(number) === undefined) return;
     this.#slots[number % this.#slots.length] = undefined;
-    this.#size -= 1;
     if (number !== this.#lowest) return;
     do this.#lowest += 1;
     while (this.#lowest < this.#end && this.get(this.#lowest) === undefined);
@@ -74,7 +66,6 @@ export class Ring<Value> {
       const value = this.#slots[at];
       if (value === undefined) continue;
       this.#slots[at] = undefined;
-      this.#size -= 1;
       onForget?.(value);
     }
     this.#lowest = Math.max(this.#lowest, lowest);

@@ -21,7 +21,6 @@ test("a ring contains the same values as a Map", () => {
         ring.forgetBelow(lowest);
         for (const known of model.keys()) if (known < lowest) model.delete(known);
         expect(ring.lowest).toBe(lowest);
-        expect(ring.size).toBe(model.size);
         expect([...ring.entries()]).toEqual([...model].toSorted(([a], [b]) => a - b));
         expect(ring.get(lowest - 1)).toBeUndefined();
       }
@@ -35,7 +34,7 @@ test("the lowest number of a ring never decreases, and a huge increase takes no 
   ring.forgetBelow(Number.MAX_SAFE_INTEGER);
   ring.forgetBelow(2);
   expect(ring.lowest).toBe(Number.MAX_SAFE_INTEGER);
-  expect(ring.size).toBe(0);
+  expect([...ring.entries()]).toEqual([]);
   ring.set(Number.MAX_SAFE_INTEGER, "last");
   expect([...ring.entries()]).toEqual([[Number.MAX_SAFE_INTEGER, "last"]]);
 });
@@ -61,7 +60,7 @@ test("deleting the lowest number of a ring moves on to the next one that has a v
           model.delete(step);
         }
         expect(ring.end).toBe(end);
-        expect(ring.size).toBe(model.size);
+        expect([...ring.entries()]).toHaveLength(model.size);
         expect(ring.lowest).toBe([...model.keys()][0] ?? end);
       }
       expect([...ring.entries()]).toEqual([...model]);

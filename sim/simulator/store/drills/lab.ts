@@ -3,8 +3,9 @@
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import { MemberClient } from "../../../../src/raft/client/member-client.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
-import type { Client } from "../../../../src/store/client/client.ts";
+import { partsOf, type Client } from "../../../../src/store/client/client.ts";
 import { InProcessReads } from "../../../../src/store/client/in-process-reads.ts";
+import { NearbyQueries } from "../../../../src/store/client/nearby-queries.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { SimProcess } from "../../cluster/process.ts";
@@ -37,7 +38,7 @@ export class Lab {
   silent: SimProcess | undefined;
   /** Whether all nodes restart before the next round, so that they forget their patience. */
   restartsAll = false;
-  readonly #clock: SimClock;
+  readonly clock: SimClock;
   readonly #rng: Rng;
   #clients: LabClient[] = [];
   #count = 0;
@@ -45,7 +46,7 @@ export class Lab {
   constructor(simulation: Simulation) {
     this.simulation = simulation;
     this.#rng = new Rng(simulation.schedule.seed, "lab");
-    this.#clock = this.#newProcess().clock;
+    this.clock = this.#newProcess().clock;
   }
 
   /** The time in milliseconds. */
@@ -69,7 +70,7 @@ export class Lab {
   }
 
   sleep(durationMs: number): Promise<void> {
-    return pause(this.#clock, durationMs);
+    return pause(this.clock, durationMs);
   }
 
   /** Returns the time in milliseconds until a promise has resolved. */
@@ -112,6 +113,8 @@ export class Lab {
     await client.db.status();
     if (incarnation === undefined || node === undefined) return client;
     const service = { actor: client.actor, kv: client.db, reads: new InProcessReads(client.db) };
+    const { calls, leases } = partsOf(client.db);
+    leases.calls.machines = new NearbyQueries(calls, member.address, () => service.reads.isLate);
     attach(this.simulation.scheduler, service, { ...incarnation, node }, 512);
     return client;
   }
@@ -120,7 +123,7 @@ export class Lab {
   async tourist(): Promise<Tourist> {
     const rng = this.#rng;
     const { db: store } = await this.service(this.followers[0], rng.pick([undefined, "lease"]));
-    return { store, kv: (await this.client()).db, clock: this.#clock, rng, hasCorrectClocks: true };
+    return { store, kv: (await this.client()).db, clock: this.clock, rng, hasCorrectClocks: true };
   }
 
   /** Starts a service that reads through a member all the time. Resolves when the member has a read lease. */

@@ -12,6 +12,7 @@ import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { SimProcess } from "../../cluster/process.ts";
 import type { Simulation } from "../../cluster/simulation.ts";
 import type { DrillName } from "../../schedule/schedule.ts";
+import { administer } from "./administration.ts";
 import { Lab } from "./lab.ts";
 import { LEASE_TTL_MS } from "../clients/process.ts";
 import { CELLS, cellWith, ledgerOf, NOTE_PREFIX } from "../features/ledger/machine.ts";
@@ -225,6 +226,13 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
     subject: "the duration of a backup, a repair and two checks",
     maxMs: 2500,
     measure: repair,
+  },
+  // No document promises this time. The limit only shows that no call hangs.
+  administration: {
+    subject: "the duration of three changes of the members and two backups",
+    maxMs: 2000,
+    rounds: 1,
+    measure: administer,
   },
   "full-disk": {
     subject: "the time to notice a full or a free disk",

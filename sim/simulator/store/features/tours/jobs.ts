@@ -2,6 +2,7 @@
 
 import { onAbort, pause } from "../../../../../src/raft/util/scope.ts";
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import type { CronHandler } from "../../../../../src/store/client/jobs/cron.ts";
 import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
 import type { JobState } from "../../../../../src/store/protocol/results.ts";
 import { defineQueue } from "../../../../../src/store/protocol/define-queue.ts";
@@ -231,6 +232,26 @@ export const cronJobs: Tour = async ({ store, kv, clock, rng, hasCorrectClocks }
   // An occurrence can come again after all clocks were set back.
   for (const { key, value } of await itemsOf(store.scan({ prefix: `${name}/` })))
     if (hasCorrectClocks) expect(`the number of runs of ${key}`, value, 1);
+};
+
+/** The handler of a cron job can do what that of a queue can. The only occurrence is added by hand. */
+export const cronHandlers: Tour = async ({ store, clock }, name, signal) => {
+  const queue = store.queue(`cron/${name}`);
+  let runs = 0;
+  const handler: CronHandler = async (job) => {
+    if ((runs += 1) === 1) return job.retryAfter(10);
+    job.progress(runs);
+    await pause(clock, 300, job.signal);
+    return job.deadLetter(`has the progress ${String((await queue.get("a"))?.progress)}`);
+  };
+  store.cron(name, "0 0 L 2 *", handler, { signal }).catch(() => undefined);
+  await queue.enqueue(null, { id: "a" });
+  const [letter] = await itemsOf(queue.deadLetters({ signal }), 1);
+  expect("the dead letter of a cron job", letter?.error, "has the progress 2");
+  const { next } = (await store.listSchedules()).find((each) => each.name === name) ?? {};
+  const dayAfter = dateAt(Number(next) + 86_400_000).toISOString();
+  expect("the day after the last one of February", dayAfter.slice(5, 10), "03-01");
+  await store.unschedule(name);
 };
 
 /** Reads a list in pages of two jobs. */

@@ -1,7 +1,9 @@
 /** Tours of values, lifetimes, ranges, leases, elections, channels, and callbacks that fail. */
 
+import { promisify } from "node:util";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { rateLimitStore } from "../../../../../src/store/adapters/rate-limit.ts";
+import { sessionStore, type SessionStore } from "../../../../../src/store/adapters/sessions.ts";
 import type { ScanOptions } from "../../../../../src/store/protocol/ranges.ts";
 import type { Process } from "../../clients/process.ts";
 import { shop } from "./machine.ts";
@@ -110,6 +112,52 @@ export const windows: Tour = async ({ store, kv, clock }, name) => {
   expect("the counts in two windows", counts, [1, 2, 3, 1, 2]);
   await first.increment("a").then(() => first.decrement("a"));
   expect("the count after a blocked request was taken back", (await second.get("a"))?.totalHits, 2);
+};
+
+/** Sessions and rate limits can be listed and cleared, and each name has its own. */
+export const clearing: Tour = async ({ store }, name) => {
+  const [own, other] = [sessionStore(store, { name }), sessionStore(store, { name: `${name}2` })];
+  const ids = async (each: SessionStore) =>
+    ((await promisify(each.all.bind(each))()) as { id: string }[]).map(({ id }) => id);
+  for (const each of [own, other])
+    for (const id of "ab")
+      await promisify<string, object, void>(each.set.bind(each))(id, { cookie: {} });
+  expect(
+    "the sessions",
+    [await ids(own), await promisify(own.length.bind(own))()],
+    [["a", "b"], 2],
+  );
+  await promisify(own.clear.bind(own))();
+  expect("the sessions after clear", [await ids(own), await ids(other)], [[], ["a", "b"]]);
+
+  const limiter = rateLimitStore(store, name, { limit: 1 });
+  limiter.init({ windowMs: MONTH_MS, limit: 1 });
+  const hit = async (key: string) => (await limiter.increment(key)).totalHits;
+  for (const key of "aabb") await hit(key);
+  await limiter.resetKey("a");
+  expect("the counts after resetKey", [await hit("a"), await hit("b")], [1, 3]);
+  await limiter.resetAll();
+  expect("the counts after resetAll", [await hit("a"), await hit("b")], [1, 1]);
+};
+
+/** A row that its schema refuses can be read and replaced, but fails a transaction. A refused transaction writes nothing. */
+export const schemas: Tour = async ({ store }, name) => {
+  const amounts = store.table(name, AMOUNT);
+  await store.table(name).put("a", -1);
+  expect("a row that does not fit its schema", (await amounts.get("a")).value, -1);
+  const reading = store.transaction((tx) => tx.table(amounts).get("a"));
+  await failureOf("a transaction with that row", reading, "RAFT_OTHER_RELEASE");
+  const { status } = await amounts.compareAndSet("a", { type: "value", value: -1 }, 2);
+  expect("a compare-and-set of that row", status, "ok");
+  const refused = store.transaction((tx) => {
+    tx.put(`${name}/b`, 3);
+    tx.append(`${name}/a`, "text");
+  });
+  await failureOf("a text that is appended to a number", refused, "RAFT_INVALID_COMMAND");
+  const [cache, seen] = [await amounts.cache(), [] as unknown[]];
+  cache.forEach((value, key) => seen.push(key, value));
+  expect("the rows of a cache", [seen, [...cache.values()]], [["a", 2], [2]]);
+  cache.close();
 };
 
 /** Without faults, all messages arrive unchanged, without a gap, and only in their own channel. */

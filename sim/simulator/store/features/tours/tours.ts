@@ -6,15 +6,25 @@
 import { isRaftError, messageOf } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
 import { impatience } from "./impatience.ts";
-import { cronJobs, groups, manyQueues, runningJobs, settings, waitingJobs } from "./jobs.ts";
+import {
+  cronHandlers,
+  cronJobs,
+  groups,
+  manyQueues,
+  runningJobs,
+  settings,
+  waitingJobs,
+} from "./jobs.ts";
 import {
   callbacks,
+  clearing,
   elections,
   expiry,
   leases,
   lifetimes,
   messages,
   ranges,
+  schemas,
   values,
   windows,
 } from "./keys.ts";
@@ -57,6 +67,9 @@ const CALM_TOURS = Object.entries({
   pauses,
   moments,
   outage,
+  clearing,
+  schemas,
+  cronHandlers,
 });
 
 /** Time in milliseconds after which a tour stops waiting for events. */
