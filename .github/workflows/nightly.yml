@@ -40,7 +40,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: ["tool -- sqlite", "mutants -- --check"]
+        script: ["tool -- sqlite", "mutants -- --check", "tool -- coverage"]
     steps:
       - uses: actions/checkout@v6
         with:

@@ -19,11 +19,13 @@ import type { DirectCall } from "./workload.ts";
 export interface AdministratorChecks {
   /** Checks the answer to a local read. */
   onAnswer(who: string, answer: unknown): void;
+  /** Looks at the whole state in the process of a member. */
+  look(who: string, slot: number): void;
   /** Restores a backup of which all entries are committed, and compares it with the model. */
   onBackup(who: string, backup: Backup): Promise<void>;
 }
 
-const TASKS = ["status", "read", "verify", "transfer", "backup"] as const;
+const TASKS = ["status", "read", "look", "verify", "transfer", "backup"] as const;
 const CLIENT = 2000;
 const TIMEOUT_MS = 1000;
 /** The codes with which faults can end a task. */
@@ -46,7 +48,8 @@ export async function administer(
     if (!holds) ghost().report(property, text, undefined);
   };
   while (clock.now() < durationMs - 3 * TIMEOUT_MS) {
-    const [address, id] = [addresses.of(rng.below(nodes)), idOf(rng.below(nodes))];
+    const slot = rng.below(nodes);
+    const [address, id] = [addresses.of(rng.below(nodes)), idOf(slot)];
     const [task, options] = [tasks.pick(rng), { clock, timeoutMs: TIMEOUT_MS }];
     const member = MemberClient.connect(address, { ...options, link: linkOf() });
     const random = () => rng.fraction();
@@ -62,6 +65,7 @@ export async function administer(
         const answer = decodeResult(await member.readLocal(id, rng.below(100)));
         checks.onAnswer(who, "value" in answer ? answer.value : answer.problem);
       },
+      look: async () => checks.look(who, slot),
       async verify() {
         const { outcome, index } = await client.verify({ timeoutMs: TIMEOUT_MS });
         const isRight = outcome === "equal" || outcome === "incomplete";
@@ -70,7 +74,7 @@ export async function administer(
       async transfer() {
         const { term = 0 } = ghost().golden.at(ghost().golden.lastIndex)?.entry ?? {};
         await client.transferLeadership(id);
-        const hasLed = [...ghost().leaders].some(([at, who]) => at >= term && who.startsWith(id));
+        const hasLed = [...ghost().leaders].some(([at, each]) => at >= term && each.startsWith(id));
         expect(hasLed, "correct-results", `${who} succeeds, but ${id} has not led since then`);
       },
       async backup() {

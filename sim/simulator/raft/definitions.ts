@@ -12,6 +12,7 @@ import type { AnyDefinition, AnyRun } from "../../../src/raft/json/definition.ts
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import { Machine } from "../../../src/raft/json/machine.ts";
 import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
+import type { RaftNode } from "../../../src/raft/node/node.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import type {
@@ -98,6 +99,8 @@ interface Seen {
   /** The last values of its watches. */
   readonly watched: string[];
   waitsForVersion?: boolean;
+  /** Number of watches whose `return` has not resolved. */
+  ending: number;
 }
 
 export class DefinitionsApplication implements Application<DirectCall> {
@@ -142,6 +145,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
     if (hasAdministrator(schedule))
       void administer(world, {
         onAnswer: (who, answer) => this.#checkAnswer(who, remoteAnswer(answer), NOTHING),
+        look: (who, slot) => void this.#look(who, world.nodeAt(slot)).catch(ignore),
         onBackup: (who, backup) => this.#checkBackup(who, backup),
       });
     return this.#replicas.workload(world, this.#send, MENDED_AT_MS);
@@ -330,7 +334,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
   /** Starts what a service does for as long as its process lives. */
   #onReplica(replica: Replica): void {
     const { calls, machine, slot } = replica;
-    const seen: Seen = { own: 0, watched: [] };
+    const seen: Seen = { own: 0, watched: [], ending: 0 };
     this.#seen.set(replica, seen);
     const who = `a watch on ${idOf(slot)}`;
     const watch = async (choice: number): Promise<void> => {
@@ -369,7 +373,21 @@ export class DefinitionsApplication implements Application<DirectCall> {
     calls.waitForVersion(2).then(onSwitch).catch(ignore);
   }
 
-  #checkRest({ machine, slot }: Replica, { watched: last, waitsForVersion }: Seen): void {
+  /** Reads and watches without a `select`, which fails for a state without a copy. Ends the watch while it waits for a change. */
+  async #look(who: string, node: RaftNode | undefined): Promise<void> {
+    const replica = this.#replicas.of(node);
+    if (!replica || !isObject(copyable(replica.machine.state.value))) return;
+    const [seen, least] = [this.#seen.get(replica) as Seen, this.#newest.count];
+    const [state, watch] = [await replica.calls.read(undefined), replica.calls.watch()];
+    const counts = [state, (await watch.next()).value].map((each) => countOf(each as object));
+    if (counts.some((count) => count < least))
+      this.#report("fresh-reads", `${who} has ${counts.join(" and ")} commands, expected ${least}`);
+    seen.ending += 1;
+    await Promise.allSettled([watch.next(), watch.return?.()]);
+    seen.ending -= 1;
+  }
+
+  #checkRest({ machine, slot }: Replica, { watched: last, waitsForVersion, ending }: Seen): void {
     const [{ state, cause, version }, who] = [machine, `${idOf(slot)} at the end`];
     if (cause !== undefined)
       this.#report("members-converge", `${who} is still in doubt: ${cause.problem}`);
@@ -378,6 +396,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       this.#report("work-finishes", `${who} has a command that whileLeading has never proposed`);
     if (waitsForVersion === true && version === 2)
       this.#report("queries-wake", `${who} still waits for version 2`);
+    if (ending > 0) this.#report("consistent-watches", `${who} has a watch that does not end`);
     for (const choice of this.#program.features.has("watch") ? [0, 1] : []) {
       const expected = describeValue(
         watched(choice, this.#select(who, state.value, version, choice)),

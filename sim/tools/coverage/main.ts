@@ -10,7 +10,7 @@ import { join, posix, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { scratchFolder } from "../../simulator/util/scratch.ts";
 import { gapsIn, linesOf, uncalledIn, type FunctionCoverage, type Line } from "./lines.ts";
-import { canBeSimulated, mustBeCalled } from "./scope.ts";
+import { canBeSimulated, LISTED, mustBeCalled } from "./scope.ts";
 
 const SEEDS = 600;
 /** Few mixed seeds have drills, and some calls are only made there. */
@@ -58,6 +58,9 @@ function main(args: readonly string[]): number {
     return names.length === 0 ? [] : `src/${path} has not run: ${names.join(", ")}\n`;
   });
   print(`\n${missed.join("")}${reportOf(files, args.includes("--lines"))}`);
+  for (const [path, name] of isUsual ? LISTED : [])
+    if (files.get(path)?.uncalled.includes(name) !== true)
+      print(`scope.ts need not list ${name} of src/${path} any more.\n`);
   if (!isUsual || missed.length === 0) return status;
   print(
     "Let the simulator call these functions, delete them, or give a reason in sim/tools/coverage/scope.ts.\n",

@@ -1,4 +1,4 @@
-/** Says which files of `src` the simulator can run. The guide has the same list. */
+/** Says which files of `src` the simulator can run, and which of their functions no seed calls. The guide has the same list of files. */
 
 /** The other files, by the start of their paths below `src`, with the reason. Tests with real sockets, files and processes run them. */
 export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
@@ -7,6 +7,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/transport/dial.ts",
     "raft/transport/frame",
     "raft/transport/handshake.ts",
+    "raft/transport/host-names.ts",
     "raft/transport/peer",
     "raft/transport/tcp",
     "raft/transport/tls.ts",
@@ -16,13 +17,16 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
   "real files and LevelDB": [
     "raft/storage/backup-file.ts",
     "raft/storage/file-storage.ts",
+    "raft/storage/level-storage.ts",
     "raft/storage/log/disk-meter.ts",
     "raft/storage/log/file-folder.ts",
+    "raft/storage/log/file-thread.ts",
     "raft/storage/log/inspection.ts",
     "raft/tables/level",
     "raft/util/folders.ts",
   ],
-  "threads and processes": [
+  "threads, processes, their data folders and the real clock": [
+    "index.ts",
     "store/embed/",
     "raft/extensions.ts",
     "raft/service/data-folder.ts",
@@ -31,9 +35,11 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/service/options.ts",
     "raft/service/prepare-folder.ts",
     "raft/service/replica",
+    "raft/service/storage-watch.ts",
     "raft/service/version-file.ts",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
+    "raft/util/process-memory.ts",
   ],
   "HTTP, metrics, and the clients of other software": [
     "integrations/",
@@ -47,9 +53,10 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "store/metrics/",
     "store/opentelemetry/",
     "store/two-phase/postgres",
+    "store/util/shared-work.ts",
     "store/util/web.ts",
   ],
-  "the command line and its page": ["tools/"],
+  "the command line and its page": ["tools/", "store/state/snapshot-records.ts"],
   "helpers for the tests of users": [
     "raft/conformance/",
     "raft/storage/memory.ts",
@@ -65,11 +72,72 @@ export function canBeSimulated(path: string): boolean {
     .some((start) => path.startsWith(start));
 }
 
-/** The functions that the seeds need not call, with the reason. Each pattern is tested on `PATH NAME`. */
-export const NOT_CALLED: Readonly<Record<string, RegExp>> = {};
+/** The functions that the seeds need not call, by reason. Each entry is `FILE: NAME, NAME;`. The name `*` is a file that no seed loads. */
+const NOT_CALLED: Readonly<Record<string, string>> = {
+  "only runs after a broken invariant": `
+    raft/core/assert: InvariantViolation, unreachable; store/state/store: broadcast, finish-call;`,
+  "only checks options, or reports a wrong option or installation": `
+    raft/core/options: format; raft/errors: cannotLoad, notInBundle; raft/json/definition: previous;
+    raft/node/node: close; raft/node/options: nameIn; raft/storage/checks: alreadyOpened;
+    store/protocol/cron-fields: problemWith; store/protocol/indexes: tooManyValues;`,
+  "only gives types, or completes an interface": `
+    raft/client/member-client: close; raft/json/definition: defineState; store/member/state-machine: apply;`,
+  "only the model checker, `simulate`, tests or users of `quorate/core` call it": `
+    raft/core/log: storedStateOf; raft/core/raft: clone; raft/core/state: clone; raft/node/node: submit;
+    raft/node/snapshots/taker: get size; raft/util/scope: renew;`,
+  "only HTTP, metrics, Keyv, session libraries or the command line call it": `
+    raft/node/events: get #name, #publishTurn; raft/tables/records: recordsInSnapshot; raft/util/logging: publicText;
+    store/adapters/order: runAlone, idle; store/adapters/sessions: toJSON;
+    store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, exactJson;`,
+  "only `connect`, `embed` or `replicate` call it, in a real process": `
+    raft/util/logging: lineLogger, escaping, skipJsonWarning; store/client/client: connect;
+    store/client/jobs/unhandled-rejections: onUnhandled; store/protocol/commands: hasWrites, isData;
+    store/protocol/define-machine: machinesIn; store/protocol/machine-calls: isData; store/protocol/schedules: isData;`,
+  "only real transports call it": `
+    raft/client/connection: onProgress; raft/node/node: onProgress; raft/parts/discovery/discovery: resolve;
+    raft/transport/messages: isBulk; raft/util/logging: LogOnce, warn, forget;
+    raft/util/address: parseAddress, formatAddress, isLoopback, wrongCluster, connectAborted;`,
+  "needs real files, or those of LevelDB": `
+    raft/node/failures: keep; raft/node/node: get hasLostFiles; raft/node/snapshots/incoming: #receiveFiles;
+    raft/node/snapshots/outgoing: snapshot, #read; raft/storage/log/snapshots: get sizes;
+    raft/storage/log/storage: get diskUsage; raft/tables/database: betweenBatches, isIntact;
+    raft/tables/durable: format, isEmpty, storeId, betweenBatches, onDamage, onDamagedFile, #moveIn, #reopenEmpty;
+    raft/tables/durable: bytesIn, startsIn, catchUp, pathOf, keyOf; store/state/measure: spaceOf;`,
+  "needs real time, or code that keeps the processor busy": `
+    raft/interfaces/clock: setTimer, defer, soon; store/member/machines/async-queries: lastOf;
+    store/member/machines/query-runner: isCongested, #late;
+    store/member/machines/time-limit: get paused, checkAsync, error, wasIdle, runWithTimeLimit;`,
+  "no generator yet: a cluster from a backup or from older copies of the data": `
+    raft/client/known-cluster: onOtherTimeline; raft/client/member-client: found, upload; raft/core/snapshot: onFoundFrom;
+    raft/node/failures: adviceOn; raft/node/node: isBackup; raft/parts/founding: withBackup;
+    raft/parts/discovery/discovery: #foundFrom, #stage, #untilFilled; raft/server/backup-receiver: add, noUpload;
+    raft/server/served-connection: #receiveBackup; store/two-phase/abandoned-transactions: #examine;
+    store/two-phase/records: adopt;`,
+  "no generator yet: these kinds of damage, and repairs that overlap or are interrupted": `
+    raft/codec/blocks: #damaged; raft/node/repair: join, stop, onFound, #since, hasState;
+    raft/node/snapshots/incoming: abandon; raft/node/snapshots/outgoing: abandon;
+    raft/tables/durable: discard; raft/tables/durable-table: get writes;`,
+  "no generator yet: these edits of schemas, tables and workflows": `
+    raft/tables/records: unknownTable; store/client/jobs/attempt: warn; store/client/jobs/parking: add, parkSoon, park;
+    store/client/jobs/replay: repeatText; store/client/jobs/step: get hasTimedOut; store/client/jobs/undo: #skip;
+    store/member/releases/check: #hasRows, #addLimit; store/protocol/define-machine: storedAs;
+    store/member/releases/samples: coversNote, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn;
+    store/protocol/hidden-fields: bare;`,
+  "no generator yet: a storage on a key-value database, and rare ends of calls": `
+    raft/storage/key-value: *; raft/client/operation: unbatch; raft/node/backup-log: logChanged;
+    raft/node/reads: withoutWaiting, queryError; raft/server/with-clients: attributed; raft/util/scope: errorWith;
+    store/client/jobs/worker: #refuse, #sendApart; store/client/nearby-queries: #readAsUsual;
+    store/member/jobs/warnings: #countDropped;`,
+};
+
+/** The path below `src` and the name of each function in `NOT_CALLED`. */
+export const LISTED: readonly (readonly [path: string, name: string])[] = [
+  ...Object.values(NOT_CALLED)
+    .join("")
+    .matchAll(/(\S+): ([^;]+);/g),
+].flatMap(([, file, names = ""]) => names.split(", ").map((name) => [`${file}.ts`, name] as const));
 
 /** Returns whether the usual batch must call a function of a file. */
 export function mustBeCalled(path: string, name: string): boolean {
-  const isListed = Object.values(NOT_CALLED).some((pattern) => pattern.test(`${path} ${name}`));
-  return canBeSimulated(path) && !isListed;
+  return canBeSimulated(path) && !LISTED.some((each) => each[0] === path && each[1] === name);
 }

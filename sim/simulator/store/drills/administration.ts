@@ -36,6 +36,7 @@ async function changeMembers(lab: Lab): Promise<void> {
   network.heal();
   await lab.sleep(200);
   await change(false);
+  expect("the leader for a new voter", (await member.node?.waitForLeader())?.id, lab.leader.name);
 }
 
 /** A follower has a write before it knows of the commit. So a backup without a leader must bring that entry along. */

@@ -52,6 +52,13 @@ function reportWithout(
 const verdictWithout = (...args: Parameters<typeof reportWithout>): string =>
   reportWithout(...args).summary().verdict;
 
+test("the summary says that a guarantee was not checked if no seed had a case for it", () => {
+  const text = reportWithout([], { profile: "default" }).text();
+
+  expect(text).toMatch(/An acknowledged write is durable +1,500 committed commands\n/);
+  expect(text).toMatch(/Retries are safe +not checked: no repeated commands\n/);
+});
+
 test("the summary groups the faults, counts each guarantee of the README, and names what was missed", () => {
   const readme = readFileSync(new URL("../../../../README.md", import.meta.url), "utf8");
   const [section = ""] = /## Guarantees.*?\n## /s.exec(readme) ?? [];

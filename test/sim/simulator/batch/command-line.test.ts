@@ -86,6 +86,10 @@ test.each([
   ["", { time: 60, profiles: expect.arrayContaining(["default", "members", "platform"]) }],
   ["--time 5 --seed 9 --profile raft", { time: 5, seed: 9, runs: 10_000_000, profiles: ["raft"] }],
   ["--runs 20", { time: undefined, runs: 20, profiles: ["default"] }],
+  [
+    "--runs 20 --profile mixed",
+    { time: undefined, runs: 20, profiles: expect.arrayContaining(["raft", "definitions"]) },
+  ],
   ["--seed 9", { time: undefined, runs: 1, profiles: ["default"] }],
 ])("the options %j choose the time and the profiles", (args, options) => {
   expect(optionsFrom(args.match(/\S+/g) ?? [])).toMatchObject(options);
