@@ -94,7 +94,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/client/jobs/unhandled-rejections: onUnhandled; store/protocol/commands: hasWrites, isData;
     store/protocol/define-machine: machinesIn; store/protocol/machine-calls: isData; store/protocol/schedules: isData;`,
   "only real transports call it": `
-    raft/client/connection: onProgress; raft/node/node: onProgress; raft/parts/discovery/discovery: resolve;
+    raft/client/connection: onProgress; raft/node/node: onProgress;
     raft/transport/messages: isBulk; raft/util/logging: LogOnce, warn, forget;
     raft/util/address: parseAddress, formatAddress, isLoopback, wrongCluster, connectAborted;`,
   "needs real files, or those of LevelDB": `
@@ -103,10 +103,12 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/storage/log/storage: get diskUsage; raft/tables/database: betweenBatches, isIntact;
     raft/tables/durable: format, isEmpty, storeId, betweenBatches, onDamage, onDamagedFile, #moveIn, #reopenEmpty;
     raft/tables/durable: bytesIn, startsIn, catchUp, pathOf, keyOf; store/state/measure: spaceOf;`,
-  "needs real time, or code that keeps the processor busy": `
-    raft/interfaces/clock: setTimer, defer, soon; store/member/machines/async-queries: lastOf;
-    store/member/machines/query-runner: isCongested, #late;
-    store/member/machines/time-limit: get paused, checkAsync, error, wasIdle, runWithTimeLimit;`,
+  "needs real time": `
+    raft/interfaces/clock: setTimer, defer, soon; store/member/machines/time-limit: wasIdle, runWithTimeLimit;`,
+  "no generator yet: queries that are slow, or fail in the caller": `
+    raft/node/reads: withoutWaiting, queryError; store/client/nearby-queries: #readAsUsual;
+    store/member/machines/async-queries: lastOf; store/member/machines/query-runner: isCongested, #late, marked;
+    store/member/machines/time-limit: get paused, checkAsync, error;`,
   "no generator yet: a cluster from a backup or from older copies of the data": `
     raft/client/known-cluster: onOtherTimeline; raft/client/member-client: found, upload; raft/core/snapshot: onFoundFrom;
     raft/node/failures: adviceOn; raft/node/node: isBackup; raft/parts/founding: withBackup;
@@ -122,12 +124,13 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/client/jobs/replay: repeatText; store/client/jobs/step: get hasTimedOut; store/client/jobs/undo: #skip;
     store/member/releases/check: #hasRows, #addLimit; store/protocol/define-machine: storedAs;
     store/member/releases/samples: coversNote, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn;
-    store/protocol/hidden-fields: bare;`,
-  "no generator yet: a storage on a key-value database, and rare ends of calls": `
+    store/member/releases/samples: isShown, counts, read, matters; store/member/releases/admission: isOld;
+    store/member/releases/rollout: #isMisfit; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
+  "no generator yet: a storage on a key-value database, and some rare calls and errors": `
     raft/storage/key-value: *; raft/client/operation: unbatch; raft/node/backup-log: logChanged;
-    raft/node/reads: withoutWaiting, queryError; raft/server/with-clients: attributed; raft/util/scope: errorWith;
-    store/client/jobs/worker: #refuse, #sendApart; store/client/nearby-queries: #readAsUsual;
-    store/member/jobs/warnings: #countDropped;`,
+    raft/parts/discovery/discovery: resolve; raft/server/with-clients: attributed; raft/util/scope: errorWith;
+    store/client/jobs/worker: #refuse, #sendApart; store/member/jobs/warnings: #countDropped;
+    store/member/machines/recorded-effects: has; store/two-phase/abandoned-transactions: late;`,
 };
 
 /** The path below `src` and the name of each function in `NOT_CALLED`. */
