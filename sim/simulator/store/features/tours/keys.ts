@@ -117,8 +117,6 @@ export const windows: Tour = async ({ store, kv, clock }, name) => {
 /** Sessions and rate limits can be listed and cleared, and each name has its own. */
 export const clearing: Tour = async ({ store }, name) => {
   const [own, other] = [sessionStore(store, { name }), sessionStore(store, { name: `${name}2` })];
-  const ids = async (each: SessionStore) =>
-    ((await promisify(each.all.bind(each))()) as { id: string }[]).map(({ id }) => id);
   for (const each of [own, other])
     for (const id of "ab")
       await promisify<string, object, void>(each.set.bind(each))(id, { cookie: {} });
@@ -139,6 +137,11 @@ export const clearing: Tour = async ({ store }, name) => {
   await limiter.resetAll();
   expect("the counts after resetAll", [await hit("a"), await hit("b")], [1, 1]);
 };
+
+async function ids(sessions: SessionStore): Promise<string[]> {
+  const all = await promisify(sessions.all.bind(sessions))();
+  return (all as { id: string }[]).map(({ id }) => id);
+}
 
 /** A row that its schema refuses can be read and replaced, but fails a transaction. A refused transaction writes nothing. */
 export const schemas: Tour = async ({ store }, name) => {
