@@ -302,7 +302,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       const isRight =
         (isRaftError(error, "RAFT_INVALID_COMMAND") && input.isInvalid) ||
         (isRaftError(error, "RAFT_OTHER_RELEASE") && (mayLack || name === "added"));
-      if (isRight === true && (isRemote || error.outcome === "rejected")) throw error;
+      if (isRight && (isRemote || error.outcome === "rejected")) throw error;
       return this.#onError(who, replica, error);
     });
     const { count = 0, outcome: expected = "no effect" } = this.#model.applied.get(id) ?? {};

@@ -17,14 +17,13 @@ const LONG = "x".repeat(1000);
 
 /** Returns the size that tables on disk count for some changes. */
 async function bytesOf(prepare: (tables: UndoableTables) => () => void): Promise<number> {
-  const tables = new UndoableTables(durableTables(new TestDisk().store(), systemClock), () =>
-    Promise.resolve(),
-  );
+  const onDisk = durableTables(new TestDisk().store(), systemClock);
+  const tables = new UndoableTables(onDisk, () => Promise.resolve());
   const change = prepare(tables);
-  await tables.durable?.open("store");
+  await onDisk.durable?.open("store");
   change();
   tables.save();
-  await tables.durable?.close();
+  await onDisk.durable?.close();
   return tables.usedBytes;
 }
 
