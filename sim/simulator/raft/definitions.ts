@@ -142,7 +142,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
     };
     if (schedule.deployAtMs !== undefined)
       scheduler.after(1000 * (schedule.durationMs - 1), KIND.fault, undefined, finishRelease);
-    if (hasAdministrator(schedule))
+    if (schedule.founders === undefined && !hasBrokenMember(schedule))
       void administer(world, {
         onAnswer: (who, answer) => this.#checkAnswer(who, remoteAnswer(answer), NOTHING),
         look: (who, slot) => void this.#look(who, world.nodeAt(slot)).catch(ignore),
@@ -492,13 +492,6 @@ async function recordsOf(machine: Machine): Promise<string> {
 
 function hasBrokenMember({ seed, programSeed = seed, nodes, founders }: Schedule): boolean {
   return nodes >= 3 && founders === undefined && new Program(programSeed).features.has("broken");
-}
-
-function hasAdministrator(schedule: Schedule): boolean {
-  const isDrawn = new Rng(schedule.programSeed ?? schedule.seed, "has administrator").chance(
-    600_000,
-  );
-  return isDrawn && schedule.founders === undefined && !hasBrokenMember(schedule);
 }
 
 /** In half of its seeds, the broken code works until its member leads. */

@@ -25,7 +25,7 @@ const LIMIT =
  */
 const NOT_SHRUNK = {
   "needs full sockets or the sizes of real files, which are not simulated": `
-    disk-space:MARKS,FLOOR_BYTES,SMALL_APPEND_BYTES outbox:BUFFERED_BYTES process-memory:SLACK_BYTES relay:BUFFERED_BYTES`,
+    disk-space:MARKS,FLOOR_BYTES,SMALL_APPEND_BYTES outbox:BUFFERED_BYTES relay:BUFFERED_BYTES`,
   "leads to the same code as a limit that is shrunk": `
     dead-letters:PART_LENGTH finished:PAGE_BYTES journals:PART_BYTES reads:WAITING server:WAITING_OF_ALL,WAITING_IF_FULL watch:PAGE_KEYS
     waiting-polls:STEPS migration-steps:STEP_ROWS`,
@@ -36,10 +36,10 @@ const NOT_SHRUNK = {
   "needs rows of many shapes, which the simulated tables do not have": `
     samples:SAMPLES,FIELDS`,
   "only forgets what can be learned or computed again": `
-    cron:OFFSETS endpoints:HINT_FAILURES host-names:NAMES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED releases:WANTED`,
+    cron:OFFSETS endpoints:HINT_FAILURES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED releases:WANTED`,
   "needs far more writes, workers, queues, failures, members or elections than a run has": `
     kept-indexes:UNTRIED capacity:STEP_GROUPS wake-ups:STEP_COST
-    worker-liveness:WORKERS host-names:ADDRESSES cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
+    worker-liveness:WORKERS cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
 };
 
 /** The other constants that `LIMIT` finds. They need no shrinking. */
