@@ -31,6 +31,8 @@ const TIMEOUT_MS = 1000;
 /** The codes with which faults can end a task. */
 const FAULTS =
   /^RAFT_(TIMEOUT|CONNECTION_LOST|ABORTED|STOPPED|OVERLOADED|NOT_LEADER|NOT_ADMITTED|TRANSFER_FAILED)$/;
+/** Some programs put a value into their state that no backup can contain. */
+const FOREIGN = /^the state cannot be saved, because state\S*(foreign|\[3\])/;
 
 /** Does one task after the other until the faults end. The members must keep their names, and have correct code. */
 export async function administer(
@@ -91,7 +93,7 @@ export async function administer(
     }[task];
     await run().catch((error: unknown) =>
       expect(
-        isRaftError(error) && FAULTS.test(error.code),
+        isRaftError(error) && (FAULTS.test(error.code) || FOREIGN.test(error.message)),
         "explained-errors",
         `${who} failed with ${String(error)}`,
       ),

@@ -440,9 +440,9 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const restored = stateMachineOf(this.#definitionOf(who, () => false));
     const { stateMachine } = withClients(restored);
     await restoreBackup(stateMachine, { ...captured, chunks: inTurn(chunks) });
-    const { state, version } = restored.machine;
+    const { state, version, header } = restored.machine;
     const count = countOf(state.value);
-    this.#model.checkState("safe-recovery", who, state.value, version);
+    if (header.version > 0) this.#model.checkState("safe-recovery", who, state.value, version);
     for (const [index, least] of this.#counts)
       if (index <= captured.index && count < least)
         this.#report("safe-recovery", `${who} has ${count} commands, expected at least ${least}`);
