@@ -9,7 +9,11 @@ import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
 import { jsonCommand } from "../../../src/raft/json/commands.ts";
 import type { AnyDefinition, AnyRun } from "../../../src/raft/json/definition.ts";
+import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import { Machine } from "../../../src/raft/json/machine.ts";
+import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
+import type { RaftNode } from "../../../src/raft/node/node.ts";
+import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import type {
   Application,
@@ -18,6 +22,7 @@ import type {
   Workload,
   WorkloadWorld,
 } from "../cluster/application.ts";
+import type { Backup } from "../cluster/recovery.ts";
 import { codeFor } from "../cluster/rollout.ts";
 import { KIND } from "../engine/scheduler.ts";
 import type { ApplicationChecks } from "../safety/application-checks.ts";
@@ -30,6 +35,7 @@ import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
 import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { describeValue, differenceOf, isObject } from "../util/values.ts";
+import { administer } from "./administrator.ts";
 import { withoutSessions } from "./noted-machine.ts";
 import { describeRefusal, FAILED, ProgramModel } from "./program-model.ts";
 import {
@@ -52,6 +58,8 @@ const [BROKEN_SLOT, MENDED_AT_MS] = [1, 5000];
 const BROKEN = "broken";
 /** Time in milliseconds that each step of a snapshot, a comparison or a batch takes in a seed with slices. */
 const STEP_MS = 10;
+/** The position before the first command. */
+const NOTHING = { count: 0, version: 1 };
 /** The codes with which faults can end any call. */
 const FAULT_CODES = /^RAFT_(TIMEOUT|ABORTED|STOPPED|OVERLOADED|NO_SPACE)$/;
 
@@ -91,6 +99,8 @@ interface Seen {
   /** The last values of its watches. */
   readonly watched: string[];
   waitsForVersion?: boolean;
+  /** Number of watches whose `return` has not resolved. */
+  ending: number;
 }
 
 export class DefinitionsApplication implements Application<DirectCall> {
@@ -132,6 +142,12 @@ export class DefinitionsApplication implements Application<DirectCall> {
     };
     if (schedule.deployAtMs !== undefined)
       scheduler.after(1000 * (schedule.durationMs - 1), KIND.fault, undefined, finishRelease);
+    if (schedule.founders === undefined && !hasBrokenMember(schedule))
+      void administer(world, {
+        onAnswer: (who, answer) => this.#checkAnswer(who, remoteAnswer(answer), NOTHING),
+        look: (who, slot) => void this.#look(who, world.nodeAt(slot)).catch(ignore),
+        onBackup: (who, backup) => this.#checkBackup(who, backup),
+      });
     return this.#replicas.workload(world, this.#send, MENDED_AT_MS);
   }
 
@@ -286,7 +302,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       const isRight =
         (isRaftError(error, "RAFT_INVALID_COMMAND") && input.isInvalid) ||
         (isRaftError(error, "RAFT_OTHER_RELEASE") && (mayLack || name === "added"));
-      if (isRight === true && (isRemote || error.outcome === "rejected")) throw error;
+      if (isRight && (isRemote || error.outcome === "rejected")) throw error;
       return this.#onError(who, replica, error);
     });
     const { count = 0, outcome: expected = "no effect" } = this.#model.applied.get(id) ?? {};
@@ -318,7 +334,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
   /** Starts what a service does for as long as its process lives. */
   #onReplica(replica: Replica): void {
     const { calls, machine, slot } = replica;
-    const seen: Seen = { own: 0, watched: [] };
+    const seen: Seen = { own: 0, watched: [], ending: 0 };
     this.#seen.set(replica, seen);
     const who = `a watch on ${idOf(slot)}`;
     const watch = async (choice: number): Promise<void> => {
@@ -357,7 +373,21 @@ export class DefinitionsApplication implements Application<DirectCall> {
     calls.waitForVersion(2).then(onSwitch).catch(ignore);
   }
 
-  #checkRest({ machine, slot }: Replica, { watched: last, waitsForVersion }: Seen): void {
+  /** Reads and watches without a `select`, which fails for a state without a copy. Ends the watch while it waits for a change. */
+  async #look(who: string, node: RaftNode | undefined): Promise<void> {
+    const replica = this.#replicas.of(node);
+    if (!replica || !isObject(copyable(replica.machine.state.value))) return;
+    const [seen, least] = [this.#seen.get(replica) as Seen, this.#newest.count];
+    const [state, watch] = [await replica.calls.read(undefined), replica.calls.watch()];
+    const counts = [state, (await watch.next()).value].map((each) => countOf(each as object));
+    if (counts.some((count) => count < least))
+      this.#report("fresh-reads", `${who} has ${counts.join(" and ")} commands, expected ${least}`);
+    seen.ending += 1;
+    await Promise.allSettled([watch.next(), watch.return?.()]);
+    seen.ending -= 1;
+  }
+
+  #checkRest({ machine, slot }: Replica, { watched: last, waitsForVersion, ending }: Seen): void {
     const [{ state, cause, version }, who] = [machine, `${idOf(slot)} at the end`];
     if (cause !== undefined)
       this.#report("members-converge", `${who} is still in doubt: ${cause.problem}`);
@@ -366,6 +396,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       this.#report("work-finishes", `${who} has a command that whileLeading has never proposed`);
     if (waitsForVersion === true && version === 2)
       this.#report("queries-wake", `${who} still waits for version 2`);
+    if (ending > 0) this.#report("consistent-watches", `${who} has a watch that does not end`);
     for (const choice of this.#program.features.has("watch") ? [0, 1] : []) {
       const expected = describeValue(
         watched(choice, this.#select(who, state.value, version, choice)),
@@ -403,6 +434,18 @@ export class DefinitionsApplication implements Application<DirectCall> {
     if (before === after && differs)
       this.#report("divergence-found", `no comparison would notice a ${edit} in ${place}`);
     this.#ghost.onChecked("compared");
+  }
+
+  async #checkBackup(who: string, { captured, chunks }: Backup): Promise<void> {
+    const restored = stateMachineOf(this.#definitionOf(who, () => false));
+    const { stateMachine } = withClients(restored);
+    await restoreBackup(stateMachine, { ...captured, chunks: inTurn(chunks) });
+    const { state, version, header } = restored.machine;
+    const count = countOf(state.value);
+    if (header.version > 0) this.#model.checkState("safe-recovery", who, state.value, version);
+    for (const [index, least] of this.#counts)
+      if (index <= captured.index && count < least)
+        this.#report("safe-recovery", `${who} has ${count} commands, expected at least ${least}`);
   }
 
   readonly #report = (property: string, text: string): void =>
