@@ -66,6 +66,7 @@ const MIX: readonly Profile[] = [
   "releases",
   "definitions",
   "mistakes",
+  "definitions",
 ];
 
 /** Options that cannot be combined with `--schedule`, because the schedule defines them. */

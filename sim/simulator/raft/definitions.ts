@@ -225,6 +225,20 @@ export class DefinitionsApplication implements Application<DirectCall> {
     };
   }
 
+  /** Returns the `select` of a read. Its argument is a shortcut to the state of the member, and must never differ from it. */
+  #selector(replica: Replica, choice: number): (state: unknown, info: unknown) => Answer {
+    const [seen, who] = [this.#seen.get(replica) as Seen, idOf(replica.slot)];
+    return (given, info) => {
+      const [state, count] = [given as object, countOf(replica.machine.state.value)];
+      const [root, before] = seen.root ?? [];
+      const isOldRoot = root === state && before !== count && this.#program.shape === "fields";
+      if (isOldRoot || countOf(state) !== count)
+        this.#report("fresh-reads", `a read on ${who} gets an old root after command ${count}`);
+      seen.root = [state, count];
+      return this.#select(who, state, (info as Position).version, choice);
+    };
+  }
+
   /** Checks the state that a read gets, and returns a part of it with its description. */
   #select(who: string, state: object, version: number, choice: number): Answer {
     this.#model.checkState("same-state", `a read on ${who}`, state, version);
@@ -259,16 +273,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const seen = this.#seen.get(replica) as Seen;
     const own = { count: isRemote ? 0 : seen.own, version: 1 };
     const least = kind === "local" ? own : { ...this.#newest };
-    const select = (state: object, { version }: Position): Answer => {
-      const [root, count] = seen.root ?? [];
-      if (root === state && count !== countOf(state) && this.#program.shape === "fields")
-        this.#report(
-          "fresh-reads",
-          `${who} gets the same root after a change, so selectors go stale`,
-        );
-      seen.root = [state, countOf(state)];
-      return this.#select(node.id, state, version, id);
-    };
+    const select = this.#selector(replica, id);
     const asked = { ...options, consistency: kind };
     const answer = isRemote
       ? replica.client.read(id, asked).then((each) => remoteAnswer(each.answer))
@@ -339,13 +344,9 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const who = `a watch on ${idOf(slot)}`;
     const watch = async (choice: number): Promise<void> => {
       let least = { ...this.#newest };
-      const select = (state: unknown, info: unknown) =>
-        watched(
-          choice,
-          this.#select(idOf(slot), state as object, (info as Position).version, choice),
-        );
+      const select = this.#selector(replica, choice);
       try {
-        for await (const value of calls.watch(select)) {
+        for await (const value of calls.watch((...given) => watched(choice, select(...given)))) {
           const text = describeValue(value);
           if (text === seen.watched[choice])
             this.#report("consistent-watches", `${who} repeats a value`);

@@ -28,6 +28,8 @@ export class ProgramModel {
   readonly #calls: string[] = [];
   /** The descriptions of the state, by its version and its number of commands. */
   readonly #states = new Map<string, string>();
+  /** The descriptions of `initial`, by its version. */
+  readonly #initials: string[] = [];
   #state: object;
   #last: CommandInfo = { index: 0, term: 0, time: 0, version: 1 };
 
@@ -70,7 +72,11 @@ export class ProgramModel {
   /** Compares a member's state with the one that the model had after equally many commands. */
   checkState(property: string, who: string, state: object, version: number): void {
     const [found, count] = [describeState(state), countOf(state)];
-    if (count === 0 && found === describeState(this.#program.initial(version))) return;
+    if (
+      count === 0 &&
+      found === (this.#initials[version] ??= describeState(this.#program.initial(version)))
+    )
+      return;
     if (version === 2 && this.#program.upgradeKind === "none") this.onSwitch();
     const expected = this.#states.get(`${version} ${count}`) ?? "no such state";
     if (found !== expected)

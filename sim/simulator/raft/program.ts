@@ -6,17 +6,27 @@
  */
 
 import { isDate, isMap, isSet } from "node:util/types";
+import { crc32 } from "node:zlib";
 import type { CommandInfo } from "../../../src/raft/json/definition.ts";
 import { Refusal } from "../../../src/raft/util/refusal.ts";
 import type { StandardSchema } from "../../../src/raft/util/schemas.ts";
-import { Rng } from "../util/random.ts";
+import { MILLION, Rng } from "../util/random.ts";
 import { Swarm } from "../util/swarm.ts";
 import { describeValue, isObject, setField, valuesOf } from "../util/values.ts";
 import { isPlanned } from "./workload.ts";
 
 const FEATURES = [
-  ...["release", "rollback", "members", "broken", "slices", "small limits", "padding"],
-  ...["watch", "remote", "invalid inputs", "failing upgrade"],
+  "release",
+  "rollback",
+  "members",
+  "broken",
+  "slices",
+  "small limits",
+  "padding",
+  "watch",
+  "remote",
+  "invalid inputs",
+  "failing upgrade",
 ] as const;
 const EDITS = ["replace", "put", "remove", "link", "touch", "lock", "remind", "foreign"] as const;
 const ENDINGS = ["nothing", "input", "part", "large", "function", "refusal", "exception"] as const;
@@ -26,7 +36,7 @@ const VERSIONS = { kept: [1, 2], "a name/é": [1, 2], removed: [1], added: [2], 
 const FIELDS = ["count", "digest", "dueAt", "foreign", "padding", "a", "b", "c", "added"] as const;
 const SLOTS = ["a", "b", "c"] as const;
 /** Values that no snapshot may contain. One stays in the state for up to `FOREIGN_FOR` commands. */
-const FOREIGN = [new (class Account {})(), Symbol("id"), { [Symbol("key")]: 1 }, [/x/], () => 0];
+const FOREIGN = [new Rng(1, "a class"), Symbol("id"), { [Symbol("key")]: 1 }, [/x/], () => 0];
 const FOREIGN_FOR = 8;
 /** Maximum number of values in a part of the state that leaves it as a copy. */
 const MAX_COPIED = 5000;
@@ -106,10 +116,11 @@ export class Program {
       return { name: "kept", input: { id, edit: "put", ending: "input", choice, value } };
     const name = rng.chance(500_000) ? "kept" : this.#names.pick(rng);
     const [edit, drawn] = [this.#edits.pick(rng), this.#endings.pick(rng)];
-    // Each of these costs a snapshot, or a megabyte.
+    // Each of these costs a snapshot, or a megabyte. They come in runs, so that they also meet each other.
     const isRare = drawn === "exception" || drawn === "large" || edit === "foreign";
     const usual = { edit: "replace", ending: "part" } as const;
-    const plan = isRare && !rng.chance(100_000) ? usual : { edit, ending: drawn };
+    const isInRun = new Rng(this.seed, `run ${id >> 4}`).chance(120_000);
+    const plan = isRare && !isInRun ? usual : { edit, ending: drawn };
     const isInvalid = this.features.has("invalid inputs") && this.hasSchema(name) && id % 9 === 0;
     return { name, input: { id, ...plan, choice, value, ...(isInvalid && { isInvalid }) } };
   }
@@ -121,7 +132,9 @@ export class Program {
     ];
     if (this.shape === "no fields") return {};
     const rows = this.features.has("padding") ? rng.pick([300, 1100, 1100, 2100, 6000, 31_000]) : 0;
-    const values = { count: 0, digest: 0, padding: Array.from({ length: rows }, (_, at) => at) };
+    const large = valuesOf(this.seed, { largePpm: MILLION });
+    const padding = Array.from({ length: rows }, (_, at) => (at < 4 ? copied(large(rng)) : at));
+    const values = { count: 0, digest: 0, padding };
     const root = state ?? {};
     for (const field of version === 1 ? FIELDS.slice(0, -1) : FIELDS) {
       const isSlot = field === "added" || SLOTS.some((slot) => slot === field);
@@ -204,13 +217,17 @@ export function countOf(state: object): number {
   return Number(read(state, "count") ?? 0);
 }
 
-/** Describes a state exactly. The padding never changes, so only its length and a few of its items count. */
+/** The digests of the paddings, which never change. */
+const paddings = new WeakMap<object, number>();
+
+/** Describes a state exactly. */
 export function describeState(state: object): string {
-  const padding = (read(state, "padding") ?? []) as number[];
-  const sample = padding.filter((_, at) => at % 97 === 0);
-  const fields = FIELDS.map((field) => (field === "padding" ? sample : read(state, field)));
+  const padding = read(state, "padding") ?? [];
+  const digest = paddings.get(padding) ?? crc32(describeValue(padding, true));
+  paddings.set(padding, digest);
+  const fields = FIELDS.map((field) => (field === "padding" ? digest : read(state, field)));
   const keys = isMap(state) ? [...state.keys()] : Object.keys(state);
-  return describeValue([state.constructor?.name, keys, padding.length, fields], true);
+  return describeValue([state.constructor?.name, keys, fields], true);
 }
 
 /** Whether a frozen root of this kind is replaced by a copy. */
