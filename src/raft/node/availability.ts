@@ -93,6 +93,9 @@ export class Availability {
     const why = this.#ownProblem;
     if (configurationOf(state).voters.length > 0) {
       if (why === undefined) return undefined;
+      // A halted leader may have no successor, so its clients need to learn the way out.
+      if (why === this.#node.damage.halt && state.role === "leader")
+        return rejection("RAFT_NOT_ADMITTED", why);
       // A client that reaches only this member needs the name of the leader to be passed on.
       const isNamed = this.suspension !== undefined && state.role !== "leader";
       return rejection("RAFT_NOT_LEADER", why, {

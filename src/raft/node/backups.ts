@@ -15,6 +15,7 @@ import type { Snapshots } from "./snapshots/snapshots.ts";
 /** The rest of the node, as far as a backup needs it. */
 interface BackupHost extends Pick<Host, "state" | "applier"> {
   readonly snapshots: Snapshots;
+  readonly damage: { explains(error: unknown): boolean; errorFor(cause: unknown): RaftError };
   /** Submits a read that waits until `index` is applied. Without an index, the leader names it. */
   readForBackup(read: Read<never, unknown>, index: LogIndex | undefined): void;
 }
@@ -89,9 +90,11 @@ class BackupChunks implements AsyncIterableIterator<Uint8Array> {
   /** If this is set, `next` rejects. */
   isInterrupted = false;
   readonly #chunks: AsyncGenerator<Uint8Array>;
+  readonly #damage: BackupHost["damage"];
   #first: Promise<IteratorResult<Uint8Array>> | undefined;
 
-  constructor({ stateMachine }: Settings, { applier }: BackupHost) {
+  constructor({ stateMachine }: Settings, { applier, damage }: BackupHost) {
+    this.#damage = damage;
     this.#chunks = inChunks(bytesOf(stateMachine));
     this.#first = applier.capture(() => this.#chunks.next());
     // The error is thrown by `next`. Until then, it must not count as an unhandled rejection.
@@ -109,7 +112,7 @@ class BackupChunks implements AsyncIterableIterator<Uint8Array> {
       if (result.done !== true) return result;
     } catch (error) {
       await this.return();
-      throw error;
+      throw this.#damage.explains(error) ? this.#damage.errorFor(error) : error;
     }
     return await this.return();
   }

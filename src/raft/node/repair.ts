@@ -7,7 +7,7 @@ import { nameOf } from "../core/founding.ts";
 import { membersOf } from "../core/membership.ts";
 import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
 import type { NodeId } from "../core/types.ts";
-import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
+import { isRaftError, messageOf, RaftError, rejection, type RaftErrorCode } from "../errors.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { format } from "../util/check-options.ts";
 import type { Applier } from "./applier.ts";
@@ -324,8 +324,13 @@ export class Damage {
     const isNew = this.#since(leadership?.startedAt ?? 0) < FIRST_PAUSE;
     const isLast =
       leadership && !successorOf(this.#state, leadership, (peer) => isNew || hasState(peer));
+    return this.errorFor(cause, isLast ? "RAFT_STATE_DAMAGED" : "RAFT_NOT_LEADER");
+  }
+
+  /** Returns the error for a call that has met damage. `RAFT_CORRUPT` would tell an operator to replace the disk. */
+  errorFor(cause: unknown, code: RaftErrorCode = "RAFT_STATE_DAMAGED"): RaftError {
     const text = `the state of ${this.#settings.name} is damaged: ${messageOf(cause)}. ${WAY_OUT}`;
-    return rejection(isLast ? "RAFT_STATE_DAMAGED" : "RAFT_NOT_LEADER", text, { cause });
+    return rejection(code, text, { cause });
   }
 
   /** Returns `halt`. */

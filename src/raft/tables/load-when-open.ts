@@ -14,6 +14,8 @@ export function loadWhenOpen(
       try {
         await load(index);
       } catch (error) {
+        // Damage can hide a record, and `load` then fails with an error of its own.
+        if (durable.damage?.() === undefined) await durable.findDamage?.();
         // The node must start, so that it can vote and fetch another state.
         if (durable.damage?.() !== undefined) return index;
         await durable.close();
@@ -34,6 +36,7 @@ export function loadWhenOpen(
     interrupt: () => durable.interrupt?.(),
     skipDamage: () => durable.skipDamage?.(),
     damage: () => durable.damage?.(),
+    findDamage: async () => await durable.findDamage?.(),
     close: () => durable.close(),
   };
 }

@@ -31,26 +31,27 @@ interface Source {
   readonly gaps: readonly KeyGap[];
 }
 
-/** `best` has the most recent log, and its copy exists. Resolves with the mended copy, and with a description of each loss, if there was damage. */
+/**
+ * `best` has the most recent log, and its copy exists. Resolves with the mended copy and a description of each loss, or with `undefined`
+ * if the state of `best` is intact and has reached `minIndex`.
+ */
 export async function mendState(
   best: RescuedCopy,
   all: readonly RescuedCopy[],
+  minIndex: LogIndex,
 ): Promise<{ readonly copy: RescuedCopy; readonly lost: readonly string[] } | undefined> {
   const [path, ...others] = best.paths.values();
   if (path === undefined || others.length > 0) return undefined;
-  const found = await salvage(path);
-  if (found === undefined) return undefined;
   const sources: Source[] = [];
   try {
     for (const copy of new Set([best, ...all])) {
       copy.create();
       const [own = path] = copy.paths.values();
-      const source = await sourceOf(
-        copy,
-        own,
-        (copy === best ? found : await salvage(own, true)) ?? [],
-      );
+      const gaps = await salvage(own, copy !== best);
+      if (gaps === undefined && copy !== best) continue;
+      const source = await sourceOf(copy, own, gaps ?? []);
       if (source !== undefined) sources.push(source);
+      if (gaps === undefined && (source ? indexOf(source) : 0) >= minIndex) return undefined;
     }
     const [base, ...rest] = sources.toSorted((left, right) => indexOf(right) - indexOf(left));
     if (base === undefined) return undefined;
@@ -65,7 +66,7 @@ export async function mendState(
 /** Opens a copy, unless it has no complete state. */
 async function sourceOf(copy: RescuedCopy, path: string, gaps: readonly KeyGap[]) {
   const database = new Database(new LevelTableStore(path));
-  const opening = database.store.open({ isNew: false }).then(() => database.readMeta());
+  const opening = database.store.open({ isNew: false }).then(() => readMeta(database, gaps));
   if (!(await opening.catch(() => false)) || database.meta.storeId !== copy.storeId)
     return await database.store.close().then(() => undefined);
   await emptyStage(database);
@@ -74,6 +75,17 @@ async function sourceOf(copy: RescuedCopy, path: string, gaps: readonly KeyGap[]
     key.startsWith(prefix) ? key.slice(prefix.length) : key < prefix ? "" : "~";
   const paths = gaps.map(({ first, last }) => ({ first: pathOf(first), last: pathOf(last) }));
   return { copy, database, gaps: paths.filter(({ first, last }) => first !== "~" && last !== "") };
+}
+
+/** A gap can bring back old `meta` records. If it may hide the newest one, the index of the state is unknown. */
+async function readMeta(database: Database, gaps: readonly KeyGap[]): Promise<boolean> {
+  const keys = (await database.recordsIn("meta")).map(([key]) => key);
+  const newest = keys.pop() ?? "";
+  if (gaps.some(({ last }) => last > newest)) return false;
+  const old = keys.filter((key) => gaps.some((gap) => covers(gap, key)));
+  const deletions = old.map((key): TableChange => [key, undefined]);
+  await database.store.batch(deletions, { sync: false });
+  return await database.readMeta();
 }
 
 function indexOf({ database }: Source): LogIndex {
@@ -115,7 +127,7 @@ async function mend({ database, gaps }: Source, donors: readonly Source[]): Prom
   const { store, prefix } = database;
   const lost: string[] = [];
   const write = (changes: readonly TableChange[]) => store.batch(changes, { sync: false });
-  for (const gap of gaps) {
+  for (const gap of gaps.filter(({ first }) => isOfState(first))) {
     const overlaps = (other: KeyGap) => covers(gap, other.first) || covers(other, gap.first);
     const donor = donors.find((each) => !each.gaps.some(overlaps));
     if (donor === undefined) {
@@ -139,8 +151,7 @@ async function mend({ database, gaps }: Source, donors: readonly Source[]): Prom
         .map((donor) => donor.database.store.get(donor.database.prefix + path))
         .find((each) => each !== undefined && isRight(prefix + path, each));
       await write([[prefix + path, intact]]);
-      // Notes and kept memory are no part of the state.
-      if (intact === undefined && !path.startsWith("~~"))
+      if (intact === undefined && isOfState(path))
         lost.push(`the record ${nameOf(path)}: it is damaged, and lost`);
     }
   return lost;
@@ -150,6 +161,11 @@ async function* pagesOf({ store, prefix }: Database, { first, last }: KeyGap) {
   const range = { start: prefix + first, end: `${prefix}${last}\0`, reverse: false };
   for await (const page of store.pages(range))
     yield page.map(([key, record]) => [key.slice(prefix.length), record] as const);
+}
+
+/** Notes and kept memory are no part of the state. */
+function isOfState(path: string): boolean {
+  return !path.startsWith("~~");
 }
 
 function isRight(key: string, record: Uint8Array): boolean {

@@ -151,15 +151,15 @@ export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>):
 /** Opens a copy of the durable state, if the backup needs one. `refused` describes the records that damage has destroyed. */
 async function openState(best: RescuedCopy, all: readonly RescuedCopy[]) {
   let machine: ExtendedMachine | undefined = best.create();
-  const mending = machine?.extension?.files && (await import("./mend-state.ts"));
-  const { copy, lost = [] } = (await mending?.mendState(best, all)) ?? {};
-  if (copy !== undefined) machine = copy.create();
+  const files = machine?.extension?.files;
   const { compacted, snapshot } = best.state;
-  const hasAll = async () =>
-    compacted.index === 0 || (await best.storage.readChunk(snapshot.id, 0));
+  const hasAll = compacted.index === 0 || (files && (await best.storage.readChunk(snapshot.id, 0)));
+  const minIndex = hasAll || (await files?.find(snapshot.id)) ? 0 : compacted.index;
+  const mending = files && (await import("./mend-state.ts"));
+  const { copy, lost = [] } = (await mending?.mendState(best, all, minIndex)) ?? {};
+  if (copy !== undefined) machine = copy.create();
   // The log can make up for the losses.
-  if (machine?.durable === undefined || (lost.length > 0 && (await hasAll())))
-    return { refused: [] };
+  if (machine?.durable === undefined || (lost.length > 0 && hasAll)) return { refused: [] };
   const index = await machine.durable.open((copy ?? best).storeId).catch((cause: unknown) => {
     if (lost.length === 0) throw cause;
     const text = `the state is unusable without ${lost.join("; ")}. Use an older backup`;

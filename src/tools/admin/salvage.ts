@@ -71,17 +71,19 @@ class Reader {
     expect(manifest !== undefined);
     this.isDamaged ||= manifest !== current;
     const { tables, firstLog } = this.#listIn(read(manifest as string));
+    const logs = names.filter((name) => isLog(name) && parseInt(name) >= firstLog);
+    // Otherwise the manifest has lost records, and with them tables that no gap would name.
+    expect(logs.some((name) => parseInt(name) === firstLog));
     for (const table of tables) {
       const name = `${String(table.number).padStart(6, "0")}.ldb`;
       const changes: TableChange[] = [];
       this.#orGap(table, () => {
         expect(names.includes(name));
-        this.#readTable(read(name), table.first, changes);
+        this.#readTable(read(name), table, changes);
       });
       // A table has the newest change of a key first.
       yield changes.toReversed();
     }
-    const logs = names.filter((name) => isLog(name) && parseInt(name) >= firstLog);
     for (const name of logs.toSorted((left, right) => parseInt(left) - parseInt(right)))
       for (const batch of this.#recordsIn(read(name))) {
         const changes: TableChange[] = [];
@@ -140,7 +142,7 @@ class Reader {
     }
   }
 
-  #readTable(file: Buffer, firstKey: string, changes: TableChange[]): void {
+  #readTable(file: Buffer, keys: KeyGap, changes: TableChange[]): void {
     const blockAt = ({ start, size }: format.Place): readonly [block: Buffer, isRight: boolean] => {
       const block = file.subarray(start, start + size + TRAILER_BYTES);
       const covered = block.subarray(0, size + 1);
@@ -159,10 +161,10 @@ class Reader {
     const [index, isIndexRight] = blockAt({ start, size: end - start });
     expect(isIndexRight);
     const blocks = new Blocks();
-    let first = firstKey;
+    let { first } = keys;
     // The index has an upper limit of the keys of each block.
     new Blocks().entriesIn(index, (limit, place) => {
-      const gap = { first, last: textOf(limit) };
+      const gap = { first, last: covers(keys, textOf(limit)) ? textOf(limit) : keys.last };
       first = gap.last;
       this.#orGap(gap, () => {
         const [block, isRight] = blockAt(new Cursor(place).place());

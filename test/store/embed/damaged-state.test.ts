@@ -2,8 +2,9 @@
 // @module-tag slow
 
 import { once } from "node:events";
-import { cpSync, readdirSync, readFileSync, renameSync, writeFileSync } from "node:fs";
+import { cpSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { crc32 } from "node:zlib";
 import { assert, expect, onTestFinished, test, vi } from "vitest";
 import {
@@ -73,6 +74,7 @@ test.each([
     await logger.shows(/applies no commands/);
     const isInLog = pattern.test("keys/kept");
     expect(await call).toBe(isInLog ? "unknown" : "rejected");
+    await expect(db.get("other", { timeoutMs: 500 })).rejects.toThrow("quorate backup");
     await db.close();
     const { stdout, rescued } = await rescue(logger.text, data);
     expect(stdout).not.toContain("Left out");
@@ -254,6 +256,8 @@ function flipAt(data: unknown, text: string, bits: number, offset = 0): void {
   flip(path, readFileSync(path).indexOf(text) + offset, bits);
 }
 
+const ADVICE = '"quorate backup FILE --copies --data DIR..."';
+
 /** Follows the advice in a text, checks that it changes no folder, and starts a cluster of one with the result. */
 async function rescue(text: string, ...folders: readonly string[]) {
   const folder = await temporaryFolder();
@@ -297,6 +301,8 @@ test.each([
       outcome: "rejected",
     });
 
+    const backup = db.backup(async (stream) => void (await buffer(stream)));
+    await expect(backup).rejects.toMatchObject({ code: "RAFT_STATE_DAMAGED" });
     expect(await db.get("key-1301")).toMatchObject({ value: "value-1301" });
     for (let n = 0; n < 30; n += 1) await db.put("later", n);
     await db.close();
@@ -424,7 +430,7 @@ test("the rescue names a record whose damaged key has passed a compaction, altho
   await damage(data, /keys\/key-1300$/, "p");
   await damage(other, /keys\/key-1500$/, "p");
 
-  const { stdout } = await rescue('"quorate backup FILE --copies --data DIR..."', data, other);
+  const { stdout } = await rescue(ADVICE, data, other);
 
   expect(stdout).toMatch(/Left out the record "keys\/key-1[35]0p"/);
 });
@@ -442,4 +448,41 @@ test("a member finds a flipped bit in a key without a read, and heals", async ()
     /its state is damaged in its database \(the file .*ldb is damaged[^]*has replaced its state/,
   );
   expect(await db?.verify()).toMatchObject({ outcome: "equal" });
+});
+
+test("a member heals if a flipped bit hides a record that its start needs", async () => {
+  const [{ optionsOf }, logger] = [await threeMembers(), new Lines()];
+  const members = [1, 2, 3].map((n) => optionsOf(n));
+  await fillAll(members);
+  // The name of the table becomes "sessionr".
+  flipAt(optionsOf(1).data, "sessions/", 1, "session".length);
+
+  const [db] = await startAll(members.map((each, at) => (at === 0 ? { ...each, logger } : each)));
+
+  await logger.shows(/applies no commands[^]*has replaced its state/);
+  expect(await db?.verify()).toMatchObject({ outcome: "equal" });
+});
+
+test("the rescue takes the state of another folder if the one with the most recent log has none", async () => {
+  const [data, other] = [await temporaryFolder(), join(await temporaryFolder(), "other")];
+  await fillAll([{ data }]);
+  cpSync(data, other, { recursive: true });
+  rmSync(join(data, "state"), { recursive: true });
+  flipAt(other, "value-1300", 1);
+
+  const { rescued } = await rescue(ADVICE, data, other);
+
+  expect(await wrongIn(rescued)).toEqual([]);
+});
+
+test("the rescue keeps the other rows if the block with the index of the state is damaged", async () => {
+  const data = await temporaryFolder();
+  await fillAll([{ data }]);
+  // Before the key is its length, and before that the end of another record.
+  flipAt(data, "meta/", 3, -6);
+
+  const { rescued } = await rescue(ADVICE, data);
+
+  expect(await wrongIn(rescued)).toEqual([]);
+  expect(await rescued.get("other")).toMatchObject({ value: 59 });
 });

@@ -89,3 +89,10 @@ test("all records that differ after wider damage lie in a reported range", async
   expect(wrong.filter((key) => !covers(gap, key))).toEqual([]);
   expect(keys.filter((key) => !covers(gap, key))).not.toEqual([]);
 });
+
+test("a database whose list of files is unreadable is not taken for one without tables", async () => {
+  const folder = await database();
+  change(folder, /^MANIFEST/, (bytes) => bytes.fill(0, 10, 20));
+
+  expect(await salvage(folder)).toBeUndefined();
+});
