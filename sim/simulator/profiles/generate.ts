@@ -13,13 +13,12 @@ import { HEAVY_DRILLS, LIGHT_DRILLS, type Profile, type Schedule } from "../sche
 import { withUpkeep } from "../schedule/upkeep.ts";
 import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts";
 import { hostile } from "../store/features/hostile/hostile.ts";
-import { indexes } from "../store/features/indexes/indexes.ts";
 import { withFeatures } from "../store/features/plans.ts";
 import { rushes } from "../store/features/rushes.ts";
 import { Rng } from "../util/random.ts";
 import { crowds } from "../store/features/crowds.ts";
 import { delays } from "../store/features/delays.ts";
-import { migrations } from "../store/features/migrations.ts";
+import { tables } from "../store/features/tables/tables.ts";
 import { generateForReleases } from "./releases.ts";
 
 export function generate(seed: number, options: GenerateOptions = {}): Schedule {
@@ -41,7 +40,7 @@ export function generate(seed: number, options: GenerateOptions = {}): Schedule 
   if (options.mayDeploy === false) return varied;
   const limited = withSmallLimits(withQuotas(withVersions(varied)));
   const full = withOtherOptions(
-    withFeatures({ ...limited, profile }, [crowds, indexes, rushes, migrations, delays]),
+    withFeatures({ ...limited, profile }, [crowds, tables, rushes, delays]),
   );
   return faults === "default" ? withUpkeep(full) : full;
 }

@@ -3,13 +3,11 @@
 import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
 import type { Schedule } from "../schedule/schedule.ts";
-import { indexes } from "../store/features/indexes/indexes.ts";
-import { migrations } from "../store/features/migrations.ts";
 import { withFeatures } from "../store/features/plans.ts";
-import { FORGER } from "../store/features/seals.ts";
+import { tables } from "../store/features/tables/tables.ts";
 import { Rng } from "../util/random.ts";
 
-/** Odd seeds edit schemas and migrations. The even ones edit indexes, commands or workflows. */
+/** Three of four seeds edit a drawn program with tables. The others edit commands or workflows. */
 export function generateForReleases(seed: number, options: GenerateOptions): Schedule {
   const rng = new Rng(seed, "generate releases");
   const {
@@ -33,25 +31,15 @@ export function generateForReleases(seed: number, options: GenerateOptions): Sch
       each.type === "command" ? [] : { ...each, client: 0, bytes: 40 },
     ),
   };
-  const forger = {
-    type: "migration",
-    id: 1,
-    key: FORGER,
-    client: 0,
-    atMs: 0,
-    deadlineMs: durationMs,
-  };
+  const forger = { type: "seal", id: 1, key: 0, client: 0, atMs: 0, deadlineMs: durationMs };
   if (isForged) return withDeployment({ ...base, faults: [], operations: [forger] });
-  const rollsBack = isCanary || rng.chance(400_000);
+  const rollsBack = rng.chance(400_000);
   if (isCanary)
-    return withFeatures(withDeployment({ ...base, faults: [], isCanary }, true), [migrations]);
-  if (seed % 2 === 1)
-    return withFeatures(rollsBack ? withRepairedRollback(base) : withDeployment(base), [
-      migrations,
-    ]);
+    return withFeatures(withDeployment({ ...base, faults: [], isCanary }, true), [tables]);
+  // Without the repair, the program has no new migrations.
+  if (rollsBack && seed % 2 === 1) return withFeatures(withRepairedRollback(base), [tables]);
   const deployed = withDeployment(base, rollsBack);
-  if (seed % 4 === 2)
-    return { ...withFeatures({ ...deployed, profile: "indexes" }, [indexes]), profile: "releases" };
+  if (seed % 4 !== 0) return withFeatures(deployed, [tables]);
   if (seed % 8 === 0) return withSteadyCalls(deployed);
   const workers = [0, 1, 2].map((key) => {
     const id = drawn.operations.length + 1 + key;

@@ -9,18 +9,17 @@ import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { isDeployed } from "../schedule/deployment.ts";
-import { limitsOf } from "../schedule/limits.ts";
 import { StoreChecks } from "./checks/checks.ts";
 import { ledgerOptions } from "./features/ledger/machine.ts";
-import { recordEntries } from "./features/indexes/index-checks.ts";
-import { hotelFor } from "./features/indexes/machine.ts";
+import { recordEntries } from "./features/tables/table-checks.ts";
+import { machineFor } from "./features/tables/machine.ts";
 import { withDeliveries } from "./features/jobs/claim-checks.ts";
 import type { KeyOperation } from "./clients/operation.ts";
 import { steadyClocksOf } from "./checks/wall-clocks.ts";
 import { checkWakeUps } from "./checks/wake-ups.ts";
 import { StoreWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
-import { mintFor } from "./features/migrations.ts";
+import { notaryFor } from "./features/seals.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 export const kvApplication: Application<KeyOperation> = {
@@ -37,9 +36,9 @@ export const kvApplication: Application<KeyOperation> = {
       schedule.drills === undefined,
     );
     const others = new Set(FEATURES.flatMap((feature) => feature.machines ?? []));
-    const hotel = hotelFor(schedule, clock, scheduler.nowUs);
-    if (hotel !== undefined) others.add(hotel);
-    for (const each of mintFor(schedule, clock, scheduler.nowUs)) others.add(each);
+    const { nowUs } = scheduler;
+    for (const each of [machineFor(schedule, clock, nowUs), notaryFor(schedule, nowUs)])
+      if (each !== undefined) others.add(each);
     const takeEntries = recordEntries(tables);
     const options = { clock, tables, machines: [...machines, ...others], runCommands };
     const member = storeOfBuild(FORMAT_VERSION + Number(isUpgraded), options, limits);
@@ -57,7 +56,7 @@ export const kvApplication: Application<KeyOperation> = {
   },
   workload: (world) => new StoreWorkload(world),
   checks: (ghost, schedule) =>
-    new StoreChecks(ghost, steadyClocksOf(schedule)?.wrong?.untilUs, limitsOf(schedule)),
+    new StoreChecks(ghost, steadyClocksOf(schedule)?.wrong?.untilUs, schedule),
 };
 
 /** No client sends an invalid frame. So an exception must not just close its connection, but becomes an uncaught one (`no-uncaught-error`). */

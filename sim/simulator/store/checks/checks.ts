@@ -3,7 +3,8 @@
 import type { ApplicationChecks, AppliedBatch } from "../../safety/application-checks.ts";
 import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { Changes } from "../../../../src/store/protocol/changes.ts";
-import type { Limits } from "../../schedule/schedule.ts";
+import { limitsOf } from "../../schedule/limits.ts";
+import type { Schedule } from "../../schedule/schedule.ts";
 import { historyOf } from "./to-history.ts";
 import type { Ghost, NodeView } from "../../safety/ghost.ts";
 import { checkWitness } from "../../history/witness.ts";
@@ -26,14 +27,14 @@ export class StoreChecks implements ApplicationChecks<KeyOperation> {
   readonly #wrongUntilUs: number;
 
   /** `wrongUntilUs`: until when one wall clock can be wrong. */
-  constructor(ghost: Ghost, wrongUntilUs: number = 0, limits?: Limits) {
+  constructor(ghost: Ghost, wrongUntilUs: number = 0, schedule?: Schedule) {
     this.#wrongUntilUs = wrongUntilUs;
     this.#ghost = ghost;
-    this.#machines = new MachineChecks(ghost, true, limits);
+    this.#machines = new MachineChecks(ghost, true, schedule && limitsOf(schedule));
     this.#clients = new ClientChecks(ghost, this.#machines);
     this.#leases = new LeaseChecks(ghost);
     this.#features = FEATURES.flatMap(({ checks = [] }) => checks).map(
-      (Checks) => new Checks(ghost, this.#machines),
+      (Checks) => new Checks(ghost, this.#machines, schedule),
     );
   }
 

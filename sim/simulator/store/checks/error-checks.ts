@@ -62,8 +62,8 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_NOT_READY: (failure) => isCertain(failure) && failure.isNearlyLate,
   RAFT_OTHER_RELEASE: (failure) =>
     isCertain(failure) &&
-    (/^the row .* the migration/.test(failure.error.message) ||
-      (failure.isNearlyLate && /^(use\.|table\.put|transaction)/.test(failure.method)) ||
+    (/^the row .* the migration|^the step .* has read the table/.test(failure.error.message) ||
+      (failure.isNearlyLate && /^(use\.|table\.(put|compareAndSet)|transaction)/.test(failure.method)) ||
       // An increment waits for the migration of its row, which needs a leader with the release in force.
       (failure.isNearlyLate && failure.error.message.includes("has not passed the migration"))),
   RAFT_CONFLICT: (failure) =>
@@ -80,6 +80,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_INVALID_COMMAND: (failure) =>
     isCertain(failure) &&
     (failure.error.issues !== undefined ||
+      /^cannot increment "depot\//.test(failure.error.message) ||
       (/pause|resume/.test(failure.method) && isReplaced(failure))),
   RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
   // A member measures the time of a query with its own clock.

@@ -5,16 +5,12 @@ import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { GoldenCommand } from "../../history/golden-log.ts";
 import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../../history/history.ts";
-import { GUEST_PREFIX } from "../features/indexes/machine.ts";
+import { SEAL_PREFIX } from "../features/seals.ts";
+import { MACHINE } from "../features/tables/program.ts";
 import { LEDGER_PREFIX } from "../features/ledger/machine.ts";
 import type { KeyOperation } from "../clients/operation.ts";
 import { isForRandomCommands } from "../clients/random-command.ts";
 import { isCall } from "../../schedule/schedule.ts";
-
-/** The rows of `features/migrations.ts`, which has its own checks. */
-export const COIN_PREFIX = "mint/coins/";
-export const SEAL_PREFIX = "notary/seals/";
-export const PURSE_PREFIX = "wallet/purses/";
 
 /**
  * Converts operations, which must be in the order of their start. An unfinished operation has an unknown outcome. Random commands and
@@ -58,7 +54,7 @@ export function goldenCommand(
   const isOther =
     key !== undefined &&
     (isForRandomCommands(key) ||
-      ["_", LEDGER_PREFIX, GUEST_PREFIX, COIN_PREFIX, PURSE_PREFIX, SEAL_PREFIX].some((prefix) =>
+      ["_", LEDGER_PREFIX, `${MACHINE}/`, SEAL_PREFIX].some((prefix) =>
         key.startsWith(prefix),
       ));
   const call = command === undefined || isOther ? undefined : callIn(command);

@@ -9,6 +9,7 @@ import type { Client } from "../../../../src/store/client/client.ts";
 import { reasonFrom, type JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
 import type { Scheduler } from "../../engine/scheduler.ts";
 import type { ClientOperation } from "../../engine/trace.ts";
+import type { Schedule } from "../../schedule/schedule.ts";
 import type { Rng } from "../../util/random.ts";
 import type { Model } from "../model/model.ts";
 import type { AwkwardCalls } from "./awkward-calls.ts";
@@ -55,8 +56,8 @@ export interface Process extends Handles {
   readonly excuses: Excuses;
   /** Whether all wall clocks are correct. */
   readonly hasCorrectClocks: boolean;
-  /** See `Schedule.callsNewCode`. */
-  readonly callsNewCode: boolean;
+  /** Says which code the process has. Programs must not look at its faults. */
+  readonly schedule: Schedule;
   /** Aborts when the faults have ended. */
   readonly ending: AbortSignal;
   /** Returns a link on which the process has another role. Every address leads to the leader. */

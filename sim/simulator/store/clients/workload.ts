@@ -354,7 +354,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
       rng: new Rng(schedule.seed, `program ${id}`),
       timeoutMs,
       hasCorrectClocks: this.#hasCorrectClocks,
-      callsNewCode: schedule.callsNewCode === true,
+      schedule,
       ending: this.#ending.signal,
       linkAs: (caller) => linkToLeader(this.#world, client.actor, caller),
       embedded: () => this.#services.pick(),

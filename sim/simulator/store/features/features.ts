@@ -4,7 +4,6 @@ import { adapters } from "./adapters.ts";
 import { channels } from "./channels.ts";
 import type { Feature } from "./feature.ts";
 import { hostile } from "./hostile/hostile.ts";
-import { indexes } from "./indexes/indexes.ts";
 import { jobs } from "./jobs/jobs.ts";
 import { ledger } from "./ledger/ledger.ts";
 import { elections, locks } from "./locks.ts";
@@ -18,7 +17,8 @@ import { revisions } from "./workflows/revisions.ts";
 import { workflows } from "./workflows/workflows.ts";
 import { crowds } from "./crowds.ts";
 import { delays } from "./delays.ts";
-import { migrations } from "./migrations.ts";
+import { seals } from "./seals.ts";
+import { tables } from "./tables/tables.ts";
 
 /** The features that every profile of the store has, even `calm`. */
 export const BASIC_FEATURES: readonly Feature[] = [
@@ -49,9 +49,9 @@ export const FEATURES: readonly Feature[] = [
   ...BASIC_FEATURES,
   ...FURTHER_FEATURES,
   crowds,
-  indexes,
+  tables,
   rushes,
-  migrations,
+  seals,
   delays,
 ];
 

@@ -6,19 +6,25 @@
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { defineMachine, table } from "../../../../src/store/protocol/define-machine.ts";
 import type { Machine } from "../../../../src/store/protocol/define-machine.ts";
-import { SEAL_PREFIX } from "../checks/to-history.ts";
+import { isDeployed } from "../../schedule/deployment.ts";
+import type { Schedule } from "../../schedule/schedule.ts";
 import { broken, ignoreFault, says, type Process, type Step } from "../clients/process.ts";
+import type { Feature } from "./feature.ts";
 
-/** The `key` of the program of the type `"migration"` that writes the duplicate. Its schedule has three nodes and no faults. */
-export const FORGER = 3;
+export const SEAL_PREFIX = "notary/seals/";
 
-export function notaryOf(isNew: boolean): Machine {
+/** The profile `releases` plans it, with three nodes and no faults. */
+export const seals: Feature = { type: "seal", plan: (schedule) => schedule, program: forge };
+
+export function notaryFor(schedule: Schedule, nowUs: number): Machine | undefined {
+  if (!schedule.operations.some(({ type }) => type === "seal")) return undefined;
+  const isNew = isDeployed(schedule, nowUs);
   const plain = table<{ code: number }>();
   const guarded = plain.migrate("same", (row: { code: number }) => row).unique("byCode", "code");
   return defineMachine("notary", { tables: { seals: isNew ? guarded : plain } });
 }
 
-export async function* forge({ store, clock, ending }: Process): AsyncGenerator<Step, Step> {
+async function* forge({ store, clock, ending }: Process): AsyncGenerator<Step, Step> {
   /** Returns the number of ready instances of each release, that in force first. */
   const ready = async () => {
     const all = (await store.listReleases().catch(ignoreFault)) ?? [];

@@ -92,10 +92,10 @@ async function loseAnswers(process: Process, nextId: () => string): Promise<void
       process,
       { id: nextId(), reads, ...plan },
       2000,
-      process.callsNewCode ? "amend" : "change",
+      process.schedule.callsNewCode ? "amend" : "change",
     ),
   );
-  clock.setTimer(rng.between(1, process.callsNewCode ? 30 : 4), disconnect);
+  clock.setTimer(rng.between(1, process.schedule.callsNewCode ? 30 : 4), disconnect);
   await Promise.all([write, ...commands]);
 }
 
@@ -150,7 +150,7 @@ function command(process: Process, id: string, timeoutMs: number): Promise<CallS
     addsJob: rng.chance(200_000),
     throws: rng.pick(["never", "never", "never", "if taken", "always"] as const),
   };
-  const isNew = rng.chance(process.callsNewCode ? 700_000 : 150_000);
+  const isNew = rng.chance(process.schedule.callsNewCode ? 700_000 : 150_000);
   return change(process, plan, timeoutMs, isNew ? "amend" : "change");
 }
 
