@@ -58,7 +58,9 @@ export class IndexSteps {
     const unused = isSure ? present.filter((index) => !wanted.has(identityOf(index))) : [];
     this.#unusedSince = new Map(unused.map(({ id }) => [id, this.#unusedSince.get(id) ?? time]));
     for (const index of present) {
-      const next = wanted.get(identityOf(index)) ?? { ...index, isEnforced: false };
+      const awaitsMigration = this.#state.releases.isMigrating(prefixOf(index));
+      const idle = { ...index, isEnforced: false, awaitsMigration };
+      const next = wanted.get(identityOf(index)) ?? idle;
       const isSame = (["name", "isEnforced", "awaitsMigration"] as const).every(
         (field) => next[field] === index[field],
       );

@@ -8,9 +8,9 @@ import type { ExtendedCluster, LedMember } from "../../../raft/interfaces/extens
 import { Notifier, type Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { attempt } from "../../protocol/error-fields.ts";
-import { isComplete, labelOf, prefixOf } from "../../protocol/indexes.ts";
+import { isComplete, isSameIndex, labelOf, prefixOf } from "../../protocol/indexes.ts";
 import { notYet, type NotYet } from "../../protocol/machine-calls.ts";
-import { callName, hasRowsOf, tableName } from "../../protocol/releases.ts";
+import { callName, hasRowsOf, newMigrationsIn, tableName } from "../../protocol/releases.ts";
 import type { AnswerOfReleases, Release, ReleaseInfo } from "../../protocol/releases.ts";
 import type { GetAnswer } from "../../protocol/results.ts";
 import { inspectRow, passedBy } from "../../protocol/rows.ts";
@@ -228,6 +228,12 @@ export class Rollout {
         (releases.isMigrating(prefixOf(index)) && indexIn(all, index)?.awaitsMigration !== false);
       return { ...index, isEnforced: true, awaitsMigration };
     });
+    // Clients can still read the indexes that this release lacks.
+    const migrated = newMigrationsIn(release, this.record.begun).map(({ prefix }) => prefix);
+    for (const index of all)
+      if (index.state !== "dropping" && migrated.includes(prefixOf(index)))
+        if (!release.indexes.some((each) => isSameIndex(each, index)))
+          indexes.push({ ...index, isEnforced: false, awaitsMigration: true });
     return { type: "begin-release", release, indexes, after: this.record.inForce?.id };
   }
 

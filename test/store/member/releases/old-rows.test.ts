@@ -4,6 +4,7 @@
 import { expect, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
 import type { Client, JobHandler, Machine, PlainValue } from "../../../../src/index.ts";
+import type { TableDefinition } from "../../../../src/store/protocol/define-machine.ts";
 import { start } from "../../support/rollouts.ts";
 
 const KEY = "shop/rows/z";
@@ -109,4 +110,26 @@ test("store rule 360: a canary warns beforehand of an index that its migration w
 
   expect(await done(db.listMigrations())).toEqual([]);
   expect(cluster.log.join()).toContain("byMail of shop.rows, so its reads and new values wait");
+});
+
+test("store rule 360: an index that the new release lacks also waits for the pass", async () => {
+  const plain = table<{ size: number }>();
+  const scaledRows = plain.migrate("m", ({ size }: { size: number }) => ({ size: 10 * size }));
+  const shopOf = <Rows extends TableDefinition>(rows: Rows) =>
+    defineMachine("shop", { tables: { rows } });
+  const old = shopOf(plain.count("perSize", "size"));
+  const { db, done, failure, deploy, clock } = await start([old], { indexRows: 2 });
+  const keys = Array.from({ length: 600 }, (_, at) => `shop/rows/${at}`);
+  await done(Promise.all(keys.map((key) => db.put(key, { size: 1 }))));
+  const { perSize } = db.table(shopOf(scaledRows.count("perSize", "size")), "rows");
+
+  await deploy("n2", [shopOf(scaledRows)]);
+  // Without an instance of the old release, nobody declares the index.
+  await Promise.all([deploy("n3", [shopOf(scaledRows)]), deploy("n1", [shopOf(scaledRows)])]);
+  while ((await done(db.listMigrations())).length === 0) await clock.advance(20);
+
+  expect(await failure(perSize.get(10, { timeoutMs: 100 }))).toMatchObject({
+    code: "RAFT_NOT_READY",
+  });
+  expect(await done(perSize.get(10, { timeoutMs: 10_000 }))).toBe(600);
 });

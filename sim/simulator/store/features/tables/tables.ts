@@ -17,7 +17,7 @@ import type { Feature } from "../feature.ts";
 import { attempt, claims, rowFor, visitsOf, written, type Visit } from "./visits.ts";
 import { carry, enqueue, work } from "./flows.ts";
 import { ask, firstBuildMs, lateBuildsMs, swapped } from "./machine.ts";
-import type { Act, Answer, Question } from "./machine.ts";
+import type { Act, Answer, Entry, Question } from "./machine.ts";
 import { describePlain, KEYS, listOf, MACHINE, Program, type Build, type Table } from "./program.ts";
 import { gives, propertyOf, rowsOf, TableChecks } from "./table-checks.ts";
 
@@ -230,26 +230,32 @@ async function read(each: Visit, expired?: string): Promise<void> {
   };
   let next: Question | undefined = questionOf(table, rng, expired === undefined ? undefined : true);
   if (isDirect && !next.name && !next.range) return void (await get(each, client));
-  for (let pages = 0; next !== undefined && pages < 4; pages += 1) {
+  // A cursor has the stored values of a row, which code with other migrations does not see. These are the rows that it can stand for.
+  let cursors: (Entry | undefined)[] = [undefined];
+  for (let pages = 0; next !== undefined && cursors.length > 0 && pages < 4; pages += 1) {
     const questions: readonly [Question, ...Question[]] = [next, ...others];
     next = undefined;
     await attempt(each, `ask the ${way} ${shown(questions)}`, async () => {
       const [question] = questions;
       const { build, answers } = await send(question);
       const { entries, next: after } = answers[0]?.page ?? {};
-      const last = entries?.at(-1);
-      // The cursor has the stored values, which code with other migrations may not see.
-      if (after !== undefined) next = { ...question, range: { ...question.range, after }, last };
+      if (after !== undefined) next = { ...question, range: { ...question.range, after } };
       if (expired && describePlain(answers).includes(`"id":"${expired}"`))
         return broken("no-expired-reads", `finds ${expired} after its lifetime`);
       const property = propertyOf(questions.slice(0, answers.length));
-      return claims(property, `finds ${shown({ build, answers })}`, (state) =>
-        answers.every((answer, at) => {
+      const [key = "", former] = [entries?.at(-1)?.key, cursors];
+      cursors = [];
+      return claims(property, `finds ${shown({ build, answers })}`, (state) => {
+        const isTrue = answers.every((answer, at) => {
           const asked = questions[at] as Question;
           const own = program.table(asked.table);
-          return !answer || gives(own, build, rowsOf(state, own), asked, answer, isDirect);
-        }),
-      );
+          return (at === 0 ? former : [undefined]).some(
+            (last) => !answer || gives(own, build, rowsOf(state, own), { ...asked, last }, answer, isDirect),
+          );
+        });
+        if (isTrue) cursors.push({ key, value: rowsOf(state, table).get(key) });
+        return isTrue;
+      });
     });
     await pause(clock, rng.below(50));
   }
