@@ -54,9 +54,7 @@ export function goldenCommand(
   const isOther =
     key !== undefined &&
     (isForRandomCommands(key) ||
-      ["_", LEDGER_PREFIX, `${MACHINE}/`, SEAL_PREFIX].some((prefix) =>
-        key.startsWith(prefix),
-      ));
+      ["_", LEDGER_PREFIX, `${MACHINE}/`, SEAL_PREFIX].some((prefix) => key.startsWith(prefix)));
   const call = command === undefined || isOther ? undefined : callIn(command);
   return call === undefined ? undefined : { index, call };
 }

@@ -16,7 +16,11 @@ export interface Feature {
   /** Uses the feature as an application does. Each step is an operation of its own, and brings its own checks. */
   readonly program: (process: Process) => AsyncGenerator<Step, Step>;
   /** The checks that follow the log, or remember earlier steps. Each cluster has an instance of each class. */
-  readonly checks?: readonly (new (ghost: Ghost, machines: MachineChecks, schedule?: Schedule) => FeatureChecks)[];
+  readonly checks?: readonly (new (
+    ghost: Ghost,
+    machines: MachineChecks,
+    schedule?: Schedule,
+  ) => FeatureChecks)[];
   /** The machines that all members need for the program. */
   readonly machines?: readonly Machine[];
   readonly ending?: Ending;

@@ -39,7 +39,10 @@ export function work(each: Visit): Promise<unknown> {
   const flows = withoutFrames(workflow((data, flow) => run(each, data, flow)));
   return Promise.all([
     store.queue(JOBS).work(plain, options).catch(ignoreFault),
-    store.queue(FLOWS).work(flows, { ...options, wrapsWorkflow: true }).catch(ignoreFault),
+    store
+      .queue(FLOWS)
+      .work(flows, { ...options, wrapsWorkflow: true })
+      .catch(ignoreFault),
   ]);
 }
 
@@ -69,7 +72,8 @@ export function carry(each: Visit): Promise<Step> {
       const last = await store.compareAndSet(key, { type: "value", value }, undefined, options);
       // A new cluster lacks the key.
       if (found !== undefined) check(each, id, found, value);
-      if (last.previous && last.status !== "ok") return broken("values-arrive", `cannot compare ${id}`);
+      if (last.previous && last.status !== "ok")
+        return broken("values-arrive", `cannot compare ${id}`);
       return says("has carried it");
     }
     const channel = store.channel(`_depot${id}`, { durable: way === "durable" });
@@ -97,7 +101,10 @@ function stepsOf({ program }: Visit, id: string): readonly (typeof STEPS)[number
 async function run(each: Visit, data: unknown, flow: Flow): Promise<unknown> {
   const { program, build } = each;
   const rng = new Rng(program.seed, `workflow ${flow.id}`);
-  const [reads, writes] = [new Swarm(program.seed, "step reads", READS), new Swarm(program.seed, "step writes", WRITES)];
+  const [reads, writes] = [
+    new Swarm(program.seed, "step reads", READS),
+    new Swarm(program.seed, "step writes", WRITES),
+  ];
   const table = rng.pick(program.tables);
   const own = { ...each, table, rows: each.store.table(each.machine, table.name) };
   let [held, isMixed]: [Row | undefined, boolean] = [undefined, false];
@@ -130,8 +137,10 @@ async function readRow(each: Visit, way: (typeof READS)[number], key: string): P
   const { store, rows, table, machine, build } = each;
   const [options, question] = [{ timeoutMs: 600 }, { table: table.name, equal: [key] }];
   if (way === "get") return (await rows.get(key, options)).value;
-  if (way === "range") return (await rows.range({ start: key, limit: 1 }, options)).entries[0]?.value;
-  if (way === "transaction") return await store.transaction((tx) => tx.table(rows).get(key), options);
+  if (way === "range")
+    return (await rows.range({ start: key, limit: 1 }, options)).entries[0]?.value;
+  if (way === "transaction")
+    return await store.transaction((tx) => tx.table(rows).get(key), options);
   const calls = store.use(machine, options);
   const result = await (way === "query" ? calls.get(question) : calls.act("step", [question]));
   const { answers, found } = result as { answers?: Answer[]; found?: unknown[] };
@@ -159,7 +168,8 @@ function writeRow(
       throw error;
     }
   };
-  if (way === "revert") return flow.step(name, ({ tx }) => tx.table(rows).delete(key), { revertWrites: put });
+  if (way === "revert")
+    return flow.step(name, ({ tx }) => tx.table(rows).delete(key), { revertWrites: put });
   return flow.step(name, async (step) => {
     if (way === "tx") put(step);
     else if (way === "put") await rows.put(key, row, options);
@@ -172,7 +182,12 @@ function valueOf({ program }: Visit, name: string): never {
   return program.value(name, MAX_DATA_LENGTH) as never;
 }
 
-function check(each: Visit, name: string, value: unknown, sent: unknown = valueOf(each, name)): void {
+function check(
+  each: Visit,
+  name: string,
+  value: unknown,
+  sent: unknown = valueOf(each, name),
+): void {
   const [found, expected] = [describePlain(value), describePlain(sent)];
   if (found !== expected)
     each.note(broken("values-arrive", `gets as ${name} ${differenceOf(found, expected)}`));

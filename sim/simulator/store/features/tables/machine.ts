@@ -177,7 +177,8 @@ export function swapped(own: Table, keys: readonly string[], rows: readonly unkn
   const [name = ""] = own.fields.keys();
   if (!rows.every(isRow)) return [];
   return rows.map(
-    (row, at) => [keys[at] ?? "", changed(own, row, id, { [name]: rows.at(at - 1)?.[name] })] as const,
+    (row, at) =>
+      [keys[at] ?? "", changed(own, row, id, { [name]: rows.at(at - 1)?.[name] })] as const,
   );
 }
 

@@ -161,7 +161,10 @@ export class TableChecks {
     const keys = program.tables.flatMap(({ prefix }) => KEYS.map((key) => prefix + key));
     const hasChanged = (key: string): boolean =>
       store.at(key, at)?.modifiedIndex !== store.at(key, at - 1)?.modifiedIndex;
-    const [indexes, mortal] = [store.indexes.all, keys.filter((key) => "time" in (store.ends.get(key) ?? {}))];
+    const [indexes, mortal] = [
+      store.indexes.all,
+      keys.filter((key) => "time" in (store.ends.get(key) ?? {})),
+    ];
     const isSame =
       deepEqual([indexes, mortal], [before.indexes, before.mortal]) &&
       store.releases.at(-1)?.index !== at &&
@@ -192,17 +195,29 @@ export class TableChecks {
   #checkRow(program: Program, table: Table, key: string, row: unknown, at: LogIndex): void {
     if (!isRow(row)) return;
     const { store } = this.#machines.model;
-    const [text, { length }] = [`at index ${at}, ${key} of ${table.name}`, store.migrationsAt(table.prefix, at)];
+    const [text, { length }] = [
+      `at index ${at}, ${key} of ${table.name}`,
+      store.migrationsAt(table.prefix, at),
+    ];
     if (row.passed !== length)
-      this.#report("rows-migrated-once", `${text} gets a row with ${row.passed} of ${length} migrations`);
+      this.#report(
+        "rows-migrated-once",
+        `${text} gets a row with ${row.passed} of ${length} migrations`,
+      );
     const [found, expected] = program.contentsOf(row);
     if (found !== expected || "isForged" in row)
-      this.#report("unknown-fields-kept", `${text} ${found === expected ? "is forged" : `gets ${differenceOf(found, expected)}`}`);
+      this.#report(
+        "unknown-fields-kept",
+        `${text} ${found === expected ? "is forged" : `gets ${differenceOf(found, expected)}`}`,
+      );
     this.#onEffect(row.id);
     if (this.#machines.readings.at(at)?.command?.type !== "migrate-rows") return;
     const slow = migrated(table, store.dataAt(table.prefix + key, at - 1), length);
     if (describePlain(row) !== describePlain(slow))
-      this.#report("rows-migrated-once", `${text} becomes ${differenceOf(describePlain(row), describePlain(slow))}`);
+      this.#report(
+        "rows-migrated-once",
+        `${text} becomes ${differenceOf(describePlain(row), describePlain(slow))}`,
+      );
   }
 
   #checkIndexes(table: Table, before: Stored, rows: Stored, at: LogIndex): void {
@@ -218,26 +233,45 @@ export class TableChecks {
     const isAhead = (key: string) => table.prefix + key >= next && key !== FRAGILE;
     const awaited = new Map([...rows].filter(([key, row]) => isOld(row) && isAhead(key)));
     for (const { name, kind } of table.indexes) {
-      const index = store.indexes.all.find((each) => each.name === name && each.state !== "dropping");
+      const index = store.indexes.all.find(
+        (each) => each.name === name && each.state !== "dropping",
+      );
       const placed = (all: Stored, equal: readonly IndexValue[] = []) =>
         select(table, all, { table: table.name, name, equal });
-      const places = (all: Stored) => describePlain(placed(all).map(({ row, equal }) => [row.key, equal.map((each) => each ?? null)]));
+      const places = (all: Stored) =>
+        describePlain(
+          placed(all).map(({ row, equal }) => [row.key, equal.map((each) => each ?? null)]),
+        );
       const isFinal = index?.state === "ready" && !index.awaitsMigration && !this.#passed.has(pass);
       if (isFinal && places(awaited) !== places(upToDate(awaited)))
-        this.#report("indexes-migrated", `${name} is complete at index ${at}, but has ${differenceOf(places(awaited), places(upToDate(awaited)))}`);
+        this.#report(
+          "indexes-migrated",
+          `${name} is complete at index ${at}, but has ${differenceOf(places(awaited), places(upToDate(awaited)))}`,
+        );
       if (!this.inForce.some((each) => each.name === name)) continue;
       if (index === undefined)
-        this.#report("used-indexes-stay", `${name} is dropped at index ${at}, but its release is in force`);
+        this.#report(
+          "used-indexes-stay",
+          `${name} is dropped at index ${at}, but its release is in force`,
+        );
       for (const { equal } of kind === "unique" ? placed(current) : []) {
         const count = isComplete(equal) ? placed(current, equal).length : 0;
         if (count > 1 && count > placed(upToDate(before), equal as IndexValue[]).length)
-          this.#report("index-constraints-hold", `${name} gets ${describePlain(equal)} again at index ${at}`);
+          this.#report(
+            "index-constraints-hold",
+            `${name} gets ${describePlain(equal)} again at index ${at}`,
+          );
       }
     }
   }
 
   /** Runs the commands that have taken effect in an entry again, in their order, on the rows that they have met in the log. */
-  #checkCommands(program: Program, before: State["tables"], after: State["tables"], at: LogIndex): void {
+  #checkCommands(
+    program: Program,
+    before: State["tables"],
+    after: State["tables"],
+    at: LogIndex,
+  ): void {
     const { store } = this.#machines.model;
     const command = this.#machines.readings.at(at)?.command;
     if (command?.type !== "effects") return;
@@ -263,12 +297,18 @@ export class TableChecks {
           this.#report(propertyOf([act as Question]), `at index ${at}, the command ${text}`);
         }
       for (const key of written) {
-        const [found = "", expected = ""] = [after.get(table.name), rows].map((all) => describePlain(all?.get(key)));
+        const [found = "", expected = ""] = [after.get(table.name), rows].map((all) =>
+          describePlain(all?.get(key)),
+        );
         if (found !== expected)
-          this.#report("correct-results", `at index ${at}, a command writes to ${key} ${differenceOf(found, expected)}`);
+          this.#report(
+            "correct-results",
+            `at index ${at}, a command writes to ${key} ${differenceOf(found, expected)}`,
+          );
       }
     }
-    for (const { id, build, found } of receipts) this.#onEffect(id, describePlain({ build, found }));
+    for (const { id, build, found } of receipts)
+      this.#onEffect(id, describePlain({ build, found }));
   }
 
   #onEffect(id: string, result = this.#taken.get(id)): void {
@@ -311,7 +351,13 @@ export function gives(
 }
 
 /** Returns a table of a command without entries. Its `get` also returns hidden fields. */
-function slowTable(table: Table, build: Build, rows: Map<string, unknown>, written: Set<string>, found: unknown): Rows {
+function slowTable(
+  table: Table,
+  build: Build,
+  rows: Map<string, unknown>,
+  written: Set<string>,
+  found: unknown,
+): Rows {
   const slow: Rows = {
     get: (key) => migrated(table, rows.get(key), levelOf(table, build)),
     set(key, row) {
@@ -322,7 +368,8 @@ function slowTable(table: Table, build: Build, rows: Map<string, unknown>, writt
   };
   for (const { name } of table.indexes)
     Reflect.set(slow, name, {
-      get: (...equal: IndexValue[]) => lookUp(table, build, rows, { table: table.name, name, equal }, found),
+      get: (...equal: IndexValue[]) =>
+        lookUp(table, build, rows, { table: table.name, name, equal }, found),
     });
   return slow;
 }
@@ -332,7 +379,13 @@ function seenBy(table: Table, build: Build, { key, value }: Entry): Entry {
 }
 
 /** Returns a value, a count or a unique row. Until a command ends, several rows can have the same values, and any of them may be `found`. */
-function lookUp(table: Table, build: Build, rows: Stored, question: Question, found: unknown): unknown {
+function lookUp(
+  table: Table,
+  build: Build,
+  rows: Stored,
+  question: Question,
+  found: unknown,
+): unknown {
   const key = String(question.equal[0]);
   if (question.name === undefined) return seenBy(table, build, { key, value: rows.get(key) }).value;
   const all = select(table, rows, question).map(({ row }) => row);

@@ -18,7 +18,15 @@ import { attempt, claims, rowFor, visitsOf, written, type Visit } from "./visits
 import { carry, enqueue, work } from "./flows.ts";
 import { ask, firstBuildMs, lateBuildsMs, swapped } from "./machine.ts";
 import type { Act, Answer, Entry, Question } from "./machine.ts";
-import { describePlain, KEYS, listOf, MACHINE, Program, type Build, type Table } from "./program.ts";
+import {
+  describePlain,
+  KEYS,
+  listOf,
+  MACHINE,
+  Program,
+  type Build,
+  type Table,
+} from "./program.ts";
 import { gives, propertyOf, rowsOf, TableChecks } from "./table-checks.ts";
 
 /** The only row whose lifetime other calls change. */
@@ -250,7 +258,9 @@ async function read(each: Visit, expired?: string): Promise<void> {
           const asked = questions[at] as Question;
           const own = program.table(asked.table);
           return (at === 0 ? former : [undefined]).some(
-            (last) => !answer || gives(own, build, rowsOf(state, own), { ...asked, last }, answer, isDirect),
+            (last) =>
+              !answer ||
+              gives(own, build, rowsOf(state, own), { ...asked, last }, answer, isDirect),
           );
         });
         if (isTrue) cursors.push({ key, value: rowsOf(state, table).get(key) });
@@ -269,7 +279,14 @@ function get(each: Visit, client: Visit["store"]): Promise<Step> {
     const { value, expiresInMs } = found;
     const isPermanent = value !== undefined && expiresInMs === undefined;
     if (isPermanent)
-      each.note(claims("migration-keeps-lifetime", `finds ${key} without a lifetime`, ({ mortal }) => !mortal.includes(table.prefix + key), found.index));
+      each.note(
+        claims(
+          "migration-keeps-lifetime",
+          `finds ${key} without a lifetime`,
+          ({ mortal }) => !mortal.includes(table.prefix + key),
+          found.index,
+        ),
+      );
     return sees(each, [[key, value]]);
   });
 }
@@ -281,7 +298,10 @@ async function readCache(each: Visit): Promise<Step> {
   const cache: Cache<unknown> | undefined = await caches.set(table, loading).get(table);
   if (cache === undefined) return (caches.delete(table), says("has no cache"));
   await cache.reached((await each.store.get(table.prefix, options)).index, options);
-  return sees(each, KEYS.map((key) => [key, cache.get(key)]));
+  return sees(
+    each,
+    KEYS.map((key) => [key, cache.get(key)]),
+  );
 }
 
 /** A watch ends at the first row that its code cannot read. */
@@ -292,7 +312,11 @@ async function follow(each: Visit): Promise<void> {
   }
 }
 
-function sees({ table, build }: Visit, all: readonly (readonly [string, unknown])[], at?: number): Step {
+function sees(
+  { table, build }: Visit,
+  all: readonly (readonly [string, unknown])[],
+  at?: number,
+): Step {
   const isTrue: Parameters<typeof claims>[2] = (state) =>
     all.every(([key, found]) =>
       gives(table, build, rowsOf(state, table), { table: table.name, equal: [key] }, { found }),
@@ -312,7 +336,10 @@ function list(each: Visit): Promise<Step> {
     });
   return attempt(each, "list the migrations", async () => {
     if (rng.chance(300_000)) await store.waitForRelease({ timeoutMs: 1500 });
-    const { index, answer } = await partsOf(store).leases.calls.ask({ type: "migrations" }, options);
+    const { index, answer } = await partsOf(store).leases.calls.ask(
+      { type: "migrations" },
+      options,
+    );
     const last = answer.migrations.findLast(
       (one) => one.machine === MACHINE && one.table === table.storedName,
     );
@@ -369,10 +396,16 @@ function questionOf(own: Table, rng: Rng, isRange = rng.chance(600_000)): Questi
   const bounds = pools[fixed];
   const bound = () => (bounds !== undefined && rng.chance(250_000) ? rng.pick(bounds) : undefined);
   const order = { reverse: rng.chance(500_000), limit: rng.pick([1, 2, 3, 100, 100]) };
-  return { ...asked, equal: equal.slice(0, fixed), range: { start: bound(), end: bound(), ...order } };
+  return {
+    ...asked,
+    equal: equal.slice(0, fixed),
+    range: { start: bound(), end: bound(), ...order },
+  };
 }
 
 /** Describes a value for the trace, without the parts of rows that can be large. */
 function shown(value: unknown): string {
-  return JSON.stringify(value, (name, part: unknown) => (name === "b" || name === "list" ? undefined : part));
+  return JSON.stringify(value, (name, part: unknown) =>
+    name === "b" || name === "list" ? undefined : part,
+  );
 }

@@ -38,7 +38,11 @@ export function rowFor({ program, table, build, id, rng }: Visit): Row {
 }
 
 /** Makes a call as an operation of its own, which also ends normally if the cluster rejects the call or does not answer. */
-export function attempt({ track, id }: Visit, text: string, call: () => Promise<Step>): Promise<Step> {
+export function attempt(
+  { track, id }: Visit,
+  text: string,
+  call: () => Promise<Step>,
+): Promise<Step> {
   return track(text, () =>
     call().catch((error: unknown) => {
       const { code, outcome } = error as Partial<RaftError>;
@@ -57,6 +61,11 @@ export function written(id: string, result?: string): Step {
   );
 }
 
-export function claims(property: string, answer: string, isTrue: (state: State) => boolean, at?: LogIndex): Step {
+export function claims(
+  property: string,
+  answer: string,
+  isTrue: (state: State) => boolean,
+  at?: LogIndex,
+): Step {
   return says(answer, (scene) => scene.checksOf(TableChecks).onClaim(scene, property, isTrue, at));
 }
