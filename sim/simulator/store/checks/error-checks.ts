@@ -81,7 +81,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_INVALID_COMMAND: (failure) =>
     isCertain(failure) &&
     (failure.error.issues !== undefined ||
-      /^cannot increment "depot\//.test(failure.error.message) ||
+      failure.error.message.startsWith('cannot increment "depot/') ||
       (/pause|resume/.test(failure.method) && isReplaced(failure))),
   RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
   // A member measures the time of a query with its own clock.

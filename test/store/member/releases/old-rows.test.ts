@@ -112,11 +112,12 @@ test("store rule 360: a canary warns beforehand of an index that its migration w
   expect(cluster.log.join()).toContain("byMail of shop.rows, so its reads and new values wait");
 });
 
+const shopOf = <Rows extends TableDefinition>(rows: Rows) =>
+  defineMachine("shop", { tables: { rows } });
+
 test("store rule 360: an index that the new release lacks also waits for the pass", async () => {
   const plain = table<{ size: number }>();
   const scaledRows = plain.migrate("m", ({ size }: { size: number }) => ({ size: 10 * size }));
-  const shopOf = <Rows extends TableDefinition>(rows: Rows) =>
-    defineMachine("shop", { tables: { rows } });
   const old = shopOf(plain.count("perSize", "size"));
   const { db, done, failure, deploy, clock } = await start([old], { indexRows: 2 });
   const keys = Array.from({ length: 600 }, (_, at) => `shop/rows/${at}`);

@@ -110,7 +110,11 @@ async function run(each: Visit, data: unknown, flow: Flow): Promise<unknown> {
   let [held, isMixed]: [Row | undefined, boolean] = [undefined, false];
   check(each, flow.id, data);
   for (const [at, kind] of stepsOf(each, flow.id).entries()) {
-    const [name, key, restMs] = [`${kind} ${at}`, rng.pick(KEYS), rng.below(rng.pick([300, 2500]))];
+    const [name, key, restMs] = [
+      `${kind} ${at}`,
+      rng.pick(KEYS),
+      rng.below(each.pace * rng.pick([300, 2500])),
+    ];
     const [read, write, id] = [reads.pick(rng), writes.pick(rng), `${flow.id} ${name}`];
     if (kind === "sleep") await flow.sleep(name, restMs + 1);
     if (kind === "value") check(each, id, await flow.step(name, () => valueOf(each, id)));
@@ -121,7 +125,7 @@ async function run(each: Visit, data: unknown, flow: Flow): Promise<unknown> {
     if (kind === "read") {
       const found = await flow.step(name, async () => {
         const row = await readRow(own, read, key);
-        return { isNew: build.isNew, row: isRow(row) ? (row as object) : null };
+        return { isNew: build.isNew, row: isRow(row) ? row : null };
       });
       held = (found.row as Row | null) ?? held;
       isMixed ||= found.isNew !== build.isNew;

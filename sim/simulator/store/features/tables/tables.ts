@@ -20,6 +20,7 @@ import { ask, firstBuildMs, lateBuildsMs, swapped } from "./machine.ts";
 import type { Act, Answer, Entry, Question } from "./machine.ts";
 import {
   describePlain,
+  isRow,
   KEYS,
   listOf,
   MACHINE,
@@ -34,10 +35,9 @@ const PROLONGED = "a";
 
 /** Each seed leaves out some of these calls, and some ways to write and to read. */
 const CALLS = { command, put, race, write, read, enqueue, carry, list };
-const WRITES = [
-  ...["delete", "deletePrefix", "expire", "untyped", "increment", "untypedSwap", "untypedCopy"],
-  ...["compareAndSet", "list", "swap", "lease", "lifetime"],
-] as const;
+const UNTYPED = ["untyped", "increment", "untypedSwap", "untypedCopy"] as const;
+const DELETIONS = ["delete", "deletePrefix", "expire", "lease", "lifetime"] as const;
+const WRITES = [...UNTYPED, ...DELETIONS, "compareAndSet", "list", "swap"] as const;
 const READS = ["table", "query", "query in service", "table in service", "cache"] as const;
 
 export const tables: Feature = {
@@ -82,22 +82,31 @@ async function* visit(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, ending, timeoutMs } = process;
   const next = visitsOf(process);
   const first = next();
-  const { program, machine } = first;
+  const { program, machine, pace } = first;
   const release = releaseOf([machine]);
   const reported = { id: release.id, migrations: migrationMarkOf(release) };
   partsOf(store).leases.calls.release = () => reported;
   const calls: Promise<unknown>[] = [work(first)];
+  const kinds = new Swarm(program.seed, "calls", Object.keys(CALLS) as (keyof typeof CALLS)[]);
+  const callSome = (table?: Table): void => {
+    const kind = rng.chance(600_000) ? CALLS[kinds.pick(rng)] : rng.pick([read, write, enqueue]);
+    for (let left = rng.between(1, 3); left > 0; left -= 1) calls.push(kind(next(table)));
+  };
+  // A pass is short, so few calls would meet it by chance.
+  const rush = (table: Table): void => {
+    for (let left = 3; left > 0 && !ending.aborted; left -= 1) callSome(table);
+  };
   for (const table of program.tables) {
-    calls.push(follow(next(table)).catch(ignoreFault));
+    calls.push(follow(next(table), rush).catch(ignoreFault));
     for (const key of first.build.isNew ? [] : KEYS) calls.push(fill(next(table), key));
   }
   yield says("begins");
-  const kinds = new Swarm(program.seed, "calls", Object.keys(CALLS) as (keyof typeof CALLS)[]);
   for (const deadline = clock.now() + timeoutMs; clock.now() < deadline && !ending.aborted;) {
-    const kind = rng.chance(700_000) ? CALLS[kinds.pick(rng)] : rng.pick([read, write, enqueue]);
-    for (let left = rng.between(1, 3); left > 0; left -= 1) calls.push(kind(next()));
-    await pause(clock, rng.below(rng.pick([5, 200, 400])), ending);
+    callSome();
+    await pause(clock, rng.below(rng.pick([5, 200 * pace, 500 * pace])), ending);
   }
+  // The watches end first, and add no more calls afterwards.
+  await Promise.all(calls);
   await Promise.all(calls);
   for (const cache of await Promise.all(first.caches.values())) cache?.close();
   return says("ends");
@@ -304,11 +313,14 @@ async function readCache(each: Visit): Promise<Step> {
   );
 }
 
-/** A watch ends at the first row that its code cannot read. */
-async function follow(each: Visit): Promise<void> {
+/** Calls `onPass` when a row changes but keeps its id. A watch ends at the first row that its code cannot read. */
+async function follow(each: Visit, onPass: (table: Table) => void): Promise<void> {
+  const ids = new Map<string, unknown>();
   for await (const { changes, index } of each.rows.watch({ signal: each.ending })) {
     const last = new Map(changes.map(({ key, value }) => [key, value]));
     if (last.size > 0) each.note(sees(each, [...last], index));
+    if ([...last].some(([key, row]) => isRow(row) && ids.get(key) === row.id)) onPass(each.table);
+    for (const [key, row] of last) ids.set(key, isRow(row) && row.id);
   }
 }
 

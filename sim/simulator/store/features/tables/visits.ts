@@ -24,12 +24,14 @@ export function visitsOf(process: Process) {
   const caches = new Map<Table, Promise<Cache<unknown> | undefined>>();
   const pick = <Name extends string>(label: string, names: readonly Name[]): Name =>
     new Swarm(program.seed, label, names).pick(rng);
+  // A longer run has about as many calls, so that it costs little more.
+  const pace = Math.max(1, process.timeoutMs / 4000);
   let calls = 0;
   return (table = rng.pick(program.tables)) => {
     const [id, machine] = [`${number + 1}.${(calls += 1)}`, rng.pick(machines)];
     const options = { timeoutMs: rng.pick([30, 300, 300, 2000]) };
     const rows = store.table(machine, table.name);
-    return { ...process, program, build, caches, pick, id, machine, options, table, rows };
+    return { ...process, program, build, caches, pick, pace, id, machine, options, table, rows };
   };
 }
 
