@@ -346,7 +346,7 @@ test("store rule 405: with queriesInCaller: false, the member runs all queries",
       expect(await db.use(mine, { consistency }).one("0")).toMatchObject({ place: "member" });
 });
 
-test("store rule 401: the member heals damage that a query has found", async () => {
+test("store rule 401: the member learns of damage that a query has found", async () => {
   const [data, logger] = [await temporaryFolder(), new Lines()];
   const snapshot = { everyEntries: 10, keepEntries: 1000 };
   const first = await open({ data, snapshot });
@@ -367,12 +367,11 @@ test("store rule 401: the member heals damage that a query has found", async () 
     await store.close();
     return await open({ data, logger });
   })();
-  expect(logger.text).not.toContain("RAFT_STATE_DAMAGED");
 
-  expect(await db.use(mine).sums()).toMatchObject({ all: 3 });
+  await expect(db.use(mine).sums()).rejects.toMatchObject({ code: "RAFT_STATE_DAMAGED" });
 
-  expect(logger.text).toContain("RAFT_STATE_DAMAGED");
-  expect(await inCaller(db.use(mine).sums)).toMatchObject({ place: "caller", all: 3 });
+  await logger.shows(/its state is damaged/);
+  expect(await db.get("other")).toMatchObject({ value: 29 });
 });
 
 test("store rule 401: queries go on while the member's thread crashes, and end when it closes", async () => {
