@@ -127,7 +127,7 @@ async function run(each: Visit, data: unknown, flow: Flow): Promise<unknown> {
         const row = await readRow(own, read, key);
         return { isNew: build.isNew, row: isRow(row) ? row : null };
       });
-      held = (found.row as Row | null) ?? held;
+      held = found.row ?? held;
       isMixed ||= found.isNew !== build.isNew;
     }
     if (kind === "write" && held !== undefined)
