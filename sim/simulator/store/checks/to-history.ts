@@ -5,12 +5,14 @@ import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { GoldenCommand } from "../../history/golden-log.ts";
 import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../../history/history.ts";
-import { SEAL_PREFIX } from "../features/seals.ts";
 import { MACHINE } from "../features/tables/program.ts";
 import { LEDGER_PREFIX } from "../features/ledger/machine.ts";
 import type { KeyOperation } from "../clients/operation.ts";
 import { isForRandomCommands } from "../clients/random-command.ts";
 import { isCall } from "../../schedule/schedule.ts";
+
+/** The rows of `features/seals.ts`, which has its own check. */
+export const SEAL_PREFIX = "notary/seals/";
 
 /**
  * Converts operations, which must be in the order of their start. An unfinished operation has an unknown outcome. Random commands and

@@ -8,10 +8,9 @@ import { defineMachine, table } from "../../../../src/store/protocol/define-mach
 import type { Machine } from "../../../../src/store/protocol/define-machine.ts";
 import { isDeployed } from "../../schedule/deployment.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
+import { SEAL_PREFIX } from "../checks/to-history.ts";
 import { broken, ignoreFault, says, type Process, type Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
-
-export const SEAL_PREFIX = "notary/seals/";
 
 /** The profile `releases` plans it, with three nodes and no faults. */
 export const seals: Feature = { type: "seal", plan: (schedule) => schedule, program: forge };
