@@ -119,7 +119,7 @@ export class Program {
     // Each of these costs a snapshot, or a megabyte. They come in runs, so that they also meet each other.
     const isRare = drawn === "exception" || drawn === "large" || edit === "foreign";
     const usual = { edit: "replace", ending: "part" } as const;
-    const isInRun = new Rng(this.seed, `run ${id >> 4}`).chance(120_000);
+    const isInRun = ((id >> 4) + this.seed) % (drawn === "large" ? 24 : 8) === 0;
     const plan = isRare && !isInRun ? usual : { edit, ending: drawn };
     const isInvalid = this.features.has("invalid inputs") && this.hasSchema(name) && id % 9 === 0;
     return { name, input: { id, ...plan, choice, value, ...(isInvalid && { isInvalid }) } };

@@ -88,7 +88,7 @@ const LARGE = {
 } satisfies Record<string, (draw: Draw) => unknown>;
 
 const KINDS = { ...LEAVES, ...BRANCHES, ...LARGE };
-type ValueKind = keyof typeof KINDS;
+export type ValueKind = keyof typeof KINDS;
 
 export interface ValueOptions {
   /** The kinds that the receiver does not support. */

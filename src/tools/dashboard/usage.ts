@@ -34,7 +34,7 @@ export async function listSizes(
   return sizes.toSorted((a, b) => b.bytes - a.bytes);
 }
 
-/** Adds up the counts of all members: any of them runs queries, and may have been the leader. */
+/** Adds up the counts of all members: any of them runs queries, and may have been the leader. @internal */
 export async function listCalls(client: Client): Promise<Answers["calls"]> {
   const { members } = await client.status(CALL);
   const answers = await Promise.all(
