@@ -27,8 +27,8 @@ const NOT_PLAIN: ValueKind[] = [
   ...(["sparse", "map", "set"] as const),
 ];
 
-/** The store allows 100 levels, and a receipt needs some of them. */
-const MAX_DEPTH = 92;
+/** The store allows 100 levels, and the result of a query needs nine of them. */
+const MAX_DEPTH = 90;
 
 /** The other fields of a row are those of `FIELDS`. A table can also have values that are no rows. */
 export interface Row extends Record<string, unknown> {
