@@ -141,7 +141,7 @@ export interface ScenarioMember {
   readonly status: RaftNode["status"];
   /**
    * Like `RaftNode.changeMembers`, with the same errors: call it on the leader. It adds voters from `cluster.spares`, removes members, or
-   * replaces them in one step. A removed member soon stops, and starts again as a spare with an empty disk.
+   * replaces them in one step. When a removed member learns of its removal, it starts again as a spare with an empty disk.
    */
   readonly changeMembers: (change: {
     readonly add?: readonly ScenarioMember[];

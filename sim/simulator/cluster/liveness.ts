@@ -294,7 +294,8 @@ function heal(simulation: Simulation, core: readonly number[]): void {
   // If no copy is whole, only an operator can help. A restart with a healed disk stands for that.
   const needsRescue = simulation.safety.messages.rotten.size > 1;
   for (const process of processes) {
-    if (needsRescue && process.incarnation?.hasReadRot === true) simulation.crash(process.slot);
+    const isRotten = needsRescue && process.incarnation?.hasReadRot === true;
+    if (isRotten && simulation.excuses.allow("damagedCopies")) simulation.crash(process.slot);
     process.healDisks();
     process.extraCostUs = 0;
     process.applyUs = 0;

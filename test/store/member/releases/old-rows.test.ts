@@ -134,3 +134,24 @@ test("store rule 360: an index that the new release lacks also waits for the pas
   });
   expect(await done(perSize.get(10, { timeoutMs: 10_000 }))).toBe(600);
 });
+
+test("store rule 360: the index of a withdrawn canary goes on waiting for its migration", async () => {
+  const plain = table<{ size: number }>();
+  const rows = plain
+    .migrate("m", ({ size }: { size: number }) => ({ size: 10 * size }))
+    .count("perSize", "size");
+  const old = defineMachine("shop", { tables: { rows: plain } });
+  const canary = defineMachine("shop", { tables: { rows } });
+  const { db, done, failure, deploy, clock } = await start([old]);
+  await done(db.put("shop/rows/a", { size: 1 }));
+  await deploy("n2", [canary]);
+  while ((await done(db.listIndexes())).length === 0) await clock.advance(20);
+
+  await deploy("n2", [old]);
+  await clock.advance(1000);
+
+  const { perSize } = db.table(canary, "rows");
+  expect(await failure(perSize.get(10, { timeoutMs: 100 }))).toMatchObject({
+    code: "RAFT_NOT_READY",
+  });
+});
