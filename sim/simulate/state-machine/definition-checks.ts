@@ -86,8 +86,10 @@ export class DefinitionChecks {
 
   onApplied({ state, header, failedUpgrade }: Machine): void {
     this.version = Math.max(this.version, header.version);
-    if (failedUpgrade !== undefined)
-      this.#report({ property: "exception", text: `upgrade has a bug: ${failedUpgrade}` });
+    // The marks of a `privateText` would only disturb here.
+    const thrown = failedUpgrade?.replace(/^«\w+: |»$/g, "");
+    if (thrown !== undefined)
+      this.#report({ property: "exception", text: `upgrade has a bug: ${thrown}` });
     // The member's own holder looks only now and then.
     const held = new HeldState(state.value);
     held.onApplied(1);
