@@ -48,7 +48,9 @@ test("a million rows go through a release, a kill and a wiped member without a l
   const rounds = waits.length;
   await expect.poll(() => waits.length, { timeout: 120_000 }).toBeGreaterThan(rounds + 600);
   const longest = waits.toSorted((a, b) => b - a).slice(0, 10);
-  console.log(`the longest commands of the release took ${longest.map(Math.round).join(", ")} ms`);
+  process.stdout.write(
+    `the longest commands of the release took ${longest.map(Math.round).join(", ")} ms\n`,
+  );
   const killed = await leader();
   await killed.kill();
   const wiped = await restart(killed.n);
