@@ -114,7 +114,7 @@ export class RaftError extends Error {
   }
 }
 
-/** Find the bytes and the strings in a message, as `inspect` and `JSON.stringify` print them. A required last quote would cost exponential time. */
+/** Find the bytes and the strings in a message, as `inspect` and `JSON.stringify` print them. The closing quote is optional, or the search could take exponential time. */
 const BYTES = /<Buffer [^<>]*>|(?<=Uint8Array\(\d+\) )\[[^[\]]*\]/g;
 const QUOTED = /(?<!\w)(["'`])((?:[^"'`\\\n]+|\\.?|(?!\1).)*)(\1?)/g;
 

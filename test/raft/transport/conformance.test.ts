@@ -226,7 +226,7 @@ test("a socket that is given as a stream sends small writes at once, and notices
   expect(keepAlive).toHaveBeenCalledWith(true, 30_000);
 });
 
-test("a stream of a user is paused while nobody reads, and gets no write while it is busy", async () => {
+test("a user's stream is paused if its data is not read, and gets one write at a time", async () => {
   const written: number[] = [];
   const given = new Duplex({ read() {}, write: (chunk: Buffer) => written.push(chunk.length) });
   const stream = adopt(given);

@@ -48,8 +48,8 @@ const PACE_MS = 1000;
 const FAST_QUERIES = 20;
 
 /**
- * These queries must also span some time, because most of them may read from memory. It is `PACE_MS` at first. If the disk is slow again
- * within this many milliseconds, the time grows fourfold, up to the same value.
+ * Maximum time in milliseconds for which the member's reads must be fast. Counting queries is not enough, because most may read from
+ * memory. The time starts at `PACE_MS`, and grows fourfold if the disk is slow again within this maximum.
  */
 const MAX_CALM_MS = 64_000;
 

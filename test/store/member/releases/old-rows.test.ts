@@ -125,7 +125,7 @@ test("store rule 360: an index that the new release lacks also waits for the pas
   const { perSize } = db.table(shopOf(scaledRows.count("perSize", "size")), "rows");
 
   await deploy("n2", [shopOf(scaledRows)]);
-  // Without an instance of the old release, nobody declares the index.
+  // Only the old release has the index, and its last instances stop here.
   await Promise.all([deploy("n3", [shopOf(scaledRows)]), deploy("n1", [shopOf(scaledRows)])]);
   while ((await done(db.listMigrations())).length === 0) await clock.advance(20);
 
