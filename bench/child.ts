@@ -4,7 +4,7 @@ import { spawn, type ChildProcess, type SpawnOptions } from "node:child_process"
 import { EventEmitter, once } from "node:events";
 import { createInterface } from "node:readline";
 import { programPath } from "./files.ts";
-import type { FromChild, Job, LoadResult, ProbeJob } from "./load/job.ts";
+import type { FromChild, Job, LargeStateJob, LoadResult, ProbeJob } from "./load/job.ts";
 import type { Access } from "./quorate/access.ts";
 
 interface ChildEvents {
@@ -104,7 +104,7 @@ export class Child extends EventEmitter<ChildEvents> {
 
   /** Runs a job. Calls `onMoment` when the measured time begins and ends. */
   async run(
-    job: Job | ProbeJob,
+    job: Job | ProbeJob | LargeStateJob,
     onMoment: (moment: "begin" | "end") => void = () => undefined,
   ): Promise<LoadResult> {
     const watch = ({ type }: FromChild): void => {

@@ -26,6 +26,7 @@ export const SECTIONS = [
   "workflows",
   "service-jobs",
   "library",
+  "snapshots",
   "service-reads",
   "ycsb",
   "commands",
@@ -181,7 +182,7 @@ Options:
   --rounds N              number of measurements of each figure (default ${DEFAULT.rounds})
   --kills N               number of times that the leader of each cluster fails (default ${DEFAULT.kills})
   --entries N[,..]        numbers of keys in footprint; the largest is that of sleeping workflows (default ${DEFAULT.entries.join()})
-  --orders N              size of the shop (default 100000 of 1.7 kB; for shop-instance and shop-migration, 1000000 of 0.5 kB)
+  --orders N              size of the shop (default 100000 of 1.7 kB; for shop-instance and shop-migration, 1000000 of 0.5 kB), or rows in snapshots
   --data-set NAME         rows of the shop: ${DATA_SETS.join(" or ")} (default ${DEFAULT.data})
   --warm-up FACTOR        more or fewer operations before a new cluster is measured (default ${DEFAULT.warmUpFactor})
   --quick                 only check that it works; the figures are not reliable

@@ -59,6 +59,12 @@ export interface ProbeJob {
 /** Maximum value of `measureMs`, for jobs that end after a number of operations. */
 export const UNLIMITED_MS: number = 2 ** 31 - 1;
 
+/** A job of the section `snapshots`, which all members get at once. */
+export type LargeStateJob =
+  | { readonly large: "fill"; readonly rows: number }
+  | { readonly large: "snapshots" }
+  | { readonly large: "comparison" };
+
 export interface LoadResult {
   /** Number of successful responses within `elapsedMs`. */
   readonly count: number;
@@ -77,6 +83,8 @@ export interface LoadResult {
   readonly failure?: string | undefined;
   /** Size of the JavaScript objects and buffers of a member that has collected its garbage. */
   readonly heapBytes?: number;
+  /** The longest waits of a `LargeStateJob`, by their names. */
+  readonly longestMs?: Readonly<Record<string, number>>;
 }
 
 /** Messages of a child process. */

@@ -5,7 +5,7 @@ import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.t
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
 import { programPath } from "../files.ts";
-import { UNLIMITED_MS, type Job } from "../load/job.ts";
+import { UNLIMITED_MS, type Job, type LargeStateJob, type LoadResult } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { usageOf } from "../process-usage.ts";
 import { measureWith, measureWithAll, type Leader, type Replicated } from "../system.ts";
@@ -133,6 +133,10 @@ export class EmbeddedSystem implements Replicated {
     const pids = members.map(({ pid }) => pid);
     if (job.atAll === true) return measureWithAll(members, pids, job);
     return measureWith((job.atFollower === true ? follower : undefined) ?? leader, pids, job);
+  }
+
+  runAtAll(job: LargeStateJob): Promise<LoadResult[]> {
+    return Promise.all([...this.#members.values()].map((member) => member.run(job)));
   }
 
   async stop(): Promise<void> {

@@ -1,5 +1,5 @@
 /**
- * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is `counter`, `level`, `bank` or the file of `--machine`, and
+ * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is `counter`, `level`, `bank`, `rows` or the file of `--machine`, and
  * OPTIONS is a `MemberOptions` as JSON.
  */
 
@@ -15,6 +15,7 @@ import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { settle, type Target } from "../load/target.ts";
 import { importFrom } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
+import { serveLargeState } from "./large-state.ts";
 
 type Place = Readonly<Record<"id" | "address" | "folder", string>>;
 
@@ -42,6 +43,7 @@ const ACCOUNTS = 1000;
 
 const [subjectName = "", options = ""] = process.argv.slice(2);
 const { build, id, members, folder } = JSON.parse(options) as MemberOptions;
+const peers = members.map((member) => `${member.id}=${member.address}`).join();
 const raft = await importFrom(build, "quorate/raft");
 
 const counter: Subject = {
@@ -86,10 +88,13 @@ const bank: Subject = {
 // The parent reads its messages from the standard output.
 console.log = console.info = console.error;
 try {
-  await serve(
-    { counter, level, bank }[subjectName] ??
-      ((await import(pathToFileURL(subjectName).href)) as Subject),
-  );
+  if (subjectName === "rows")
+    await serveLargeState((given) => replicate({ ...given, id, peers, data: folder }));
+  else
+    await serve(
+      { counter, level, bank }[subjectName] ??
+        ((await import(pathToFileURL(subjectName).href)) as Subject),
+    );
 } catch (error) {
   tellParent({ type: "error", message: `${subjectName}: ${messageOf(error)}` });
 }
@@ -102,7 +107,7 @@ async function serve({ machine, workload, storage, transport }: Subject): Promis
   const replica = await replicate({
     ...(typeof machine === "function" ? { stateMachine: (machine as () => object)() } : machine),
     id,
-    peers: members.map((member) => `${member.id}=${member.address}`).join(),
+    peers,
     ...(storage ? { storage: await storage(place) } : { data: folder }),
     transport: await transport?.(place),
   });

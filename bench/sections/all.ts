@@ -13,6 +13,7 @@ import { measureOverload } from "./overload.ts";
 import { measureServiceJobs } from "./service-jobs.ts";
 import { measureServiceReads, measureYcsb } from "./service-reads.ts";
 import * as shop from "./shop.ts";
+import { measureSnapshots } from "./snapshots.ts";
 import { measureStart } from "./start.ts";
 import { measureWorkflows } from "./workflows.ts";
 
@@ -32,6 +33,7 @@ export const MEASURES: Readonly<Record<Section, Measure>> = {
   workflows: alone(measureWorkflows),
   "service-jobs": alone(measureServiceJobs),
   library: alone(measureLibrary),
+  snapshots: alone(measureSnapshots),
   "service-reads": alone(measureServiceReads),
   ycsb: alone(measureYcsb),
   commands: alone(measureCommands),

@@ -70,6 +70,7 @@ test.each([
   "workflows",
   "service-jobs",
   "library",
+  "snapshots",
   "service-reads",
   "ycsb",
   "commands",
