@@ -125,6 +125,10 @@ const GENTLE = {
   recordedBytes: [1],
   batchedMessagesLength: [1],
   ownLoads: [1, 2],
+  longHoldMs: [0, 50],
+  handOverRestMs: [500, 5000],
+  turnWaitMs: [300, 3000],
+  turnWaitBytes: [300, 3000],
 } as const satisfies Record<
   | Exclude<keyof Limits, keyof (typeof HARSH & typeof SCARCE) | "historyBlockBytes">
   | "runningBytes"

@@ -152,6 +152,8 @@ export interface LedMember {
   readonly formatVersion: number | undefined;
   /** Whether it is a voter that responds and has an intact state. */
   readonly canLead: boolean;
+  /** Whether it is a follower that has applied the log, except for the entries of about the last election timeout. */
+  readonly keepsUp: boolean;
   readonly answer: (text: string) => void;
 }
 
@@ -193,6 +195,10 @@ export interface Supervised {
   readonly snapshotThrough: LogIndex;
   /** A snapshot should not replace the log up to this index early, because other code may still have to apply it. */
   readonly unsureThrough: LogIndex;
+  /** Whether a snapshot is expected to hold commands for long. */
+  readonly holdsLong: boolean;
+  /** Tells the leader whether this member waits for its turn to take a long snapshot. Returns whether it has the turn. */
+  askForTurn(isWaiting: boolean): boolean;
   /** Returns a command that the leader appends ahead of all waiting ones. The next call comes after it was applied. */
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;
   /** Runs if the node's option of this name returns nothing. */
@@ -203,6 +209,7 @@ export interface Supervised {
 export interface MachineHost {
   readonly id: NodeId;
   readonly load?: MachineLoad;
+  readonly bounds: Readonly<Record<"longHoldMs" | "handOverRestMs", number>>;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly scratch: ScratchFile | undefined;

@@ -19,6 +19,7 @@ import type {
   MachineHost,
   Supervised,
 } from "../interfaces/extension.ts";
+import { atLimit } from "../util/bounds.ts";
 import { format, sizeOf } from "../util/check-options.ts";
 import { privateText } from "../util/logging.ts";
 import { describeThrown, MARK } from "./commands.ts";
@@ -35,10 +36,14 @@ interface Notice {
   readonly isUnfit?: true | undefined;
   /** The next version, the members that it waits for, and whether one of them needs an operator. */
   readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
+  /** The member that may take its long snapshot now. */
+  readonly turn?: NodeId | undefined;
+  /** The cluster time of the last hand-over for a snapshot. All members remember it, so its limit also holds for the next leaders. */
+  readonly handedOverAt?: number | undefined;
 }
 
 /** A member's message to the leader. */
-interface Report {
+interface Report extends Pick<Notice, "handedOverAt"> {
   /** The last notice that it has received. */
   readonly notice?: Notice;
   /** The answer to `asksAt`. */
@@ -47,6 +52,10 @@ interface Report {
   readonly tookIn?: Term | undefined;
   readonly acceptFailure?: string | undefined;
   readonly failedUpgrade?: string | undefined;
+  /** Whether it waits for its turn, holds commands, or is in doubt. */
+  readonly activity?: "waiting" | "holding" | "doubting" | undefined;
+  /** The log index of its last snapshot. */
+  readonly savedIndex?: LogIndex;
 }
 
 type Reporter = LedMember & Report;
@@ -58,6 +67,9 @@ const SILENT_MS = 1000;
 /** Maximum time in milliseconds for which the leader waits for the exceptions of a member that responds. */
 const ANSWER_MS = 10_000;
 
+/** Time in milliseconds for which no follower must have needed a turn before a hand-over. Their snapshots are due at about the same time. */
+const QUIET_MS = 1000;
+
 /** The leader rests this many times as long as `whileLeading` has taken, but at most for `MAX_REST_MS`. */
 const REST = 9;
 const MAX_REST_MS = 10_000;
@@ -68,7 +80,7 @@ export class Coordinator implements Supervised, Announcer {
   readonly #machine: Machine;
   readonly #acceptFailure: string | undefined;
   #notice: Notice = {};
-  #report = { revision: -1, text: "" };
+  #report: Report & { revision: number; text: string } = { revision: -1, text: "" };
   #sent = { text: "", time: 0 };
   /** This leader's last question about exceptions, and the cluster time at which it began to ask. */
   #asked = { term: 0, after: 0, time: 0 };
@@ -76,6 +88,10 @@ export class Coordinator implements Supervised, Announcer {
   #copy: { readonly after: LogIndex; isSaved: boolean; retryAt: number } | undefined;
   #loggedUnfit: string | undefined;
   #restsUntil = -Infinity;
+  #isWaiting = false;
+  #handedOverAt: number | undefined;
+  /** The cluster time since which only this leader has needed a turn. */
+  #quiet: { readonly term: Term; readonly since: number } | undefined;
 
   constructor(machine: Machine, { maxVersion = Infinity, acceptFailure }: AnyDefinition) {
     this.#machine = machine;
@@ -162,6 +178,15 @@ export class Coordinator implements Supervised, Announcer {
     return header.leader.term !== term || header.leader.id !== this.#host.id || cause !== undefined;
   }
 
+  get holdsLong(): boolean {
+    return atLimit("longHoldMs", this.#machine.state.expectedHoldMs > this.#host.bounds.longHoldMs);
+  }
+
+  askForTurn(isWaiting: boolean): boolean {
+    this.#isWaiting = isWaiting;
+    return this.#notice.turn === this.#host.id && this.#notice.from === this.#host.leader();
+  }
+
   /** A member whose start completes a deployment is ready after the switch. So its first calls do not meet the old version. */
   get isReady(): boolean {
     const { version } = this.#machine.header;
@@ -182,18 +207,22 @@ export class Coordinator implements Supervised, Announcer {
 
   get announcement(): string {
     const { header, revision, cause, failedUpgrade } = this.#machine;
-    if (revision === this.#report.revision) return this.#report.text;
+    const [last, activity, savedIndex] = [this.#report, this.#activity, this.#host.savedIndex()];
+    if (revision === last.revision && activity === last.activity && savedIndex === last.savedIndex)
+      return last.text;
     const [notice, acceptFailure] = [this.#notice, this.#acceptFailure];
     const isAsked = notice.asksAt === header.changedAt && cause?.isLost !== true;
     const answer = isAsked && { exceptions: header.exceptions, tookIn: cause?.tookIn };
-    const report: Report = { notice, ...answer, acceptFailure, failedUpgrade };
-    this.#report = { revision, text: JSON.stringify(report) };
+    const turns = { activity, savedIndex, handedOverAt: this.#handedOverAt };
+    const report: Report = { notice, ...answer, acceptFailure, failedUpgrade, ...turns };
+    this.#report = { revision, activity, savedIndex, text: JSON.stringify(report) };
     return this.#report.text;
   }
 
   onAnswer(text: string): void {
     const [, before] = this.#notice.next ?? [];
     this.#notice = parsed(text);
+    this.#noteHandOver(this.#notice);
     this.#report.revision = -1;
     const [version, waitsFor, isStuck] = this.#notice.next ?? [];
     if (isStuck === true && waitsFor !== before)
@@ -213,6 +242,8 @@ export class Coordinator implements Supervised, Announcer {
       asksAt: cause && header.changedAt,
       isUnfit: this.unfit === undefined ? undefined : true,
       next: nextVersionOf(all, header.version + 1),
+      turn: this.#nextTurn(all, members, cluster),
+      handedOverAt: this.#handedOverAt,
     };
     this.#tell(all, notice, cluster.time);
     if (cause !== undefined) return this.#settle(all, members, cluster);
@@ -254,6 +285,51 @@ export class Coordinator implements Supervised, Announcer {
     const { from, asksAt } = this.#notice;
     const isOther = from !== undefined && from !== this.#host.id && from === this.#host.leader();
     return isOther && asksAt === undefined ? nameOf(from) : undefined;
+  }
+
+  get #activity(): Report["activity"] {
+    if (this.doubt !== undefined) return "doubting";
+    if (this.#machine.state.busy !== undefined) return "holding";
+    return this.#isWaiting ? "waiting" : undefined;
+  }
+
+  #noteHandOver({ handedOverAt }: Notice): void {
+    if ((handedOverAt ?? -1) > (this.#handedOverAt ?? -1)) this.#handedOverAt = handedOverAt;
+  }
+
+  /**
+   * Chooses the member that may take its long snapshot. A follower's snapshot holds no command, because the follower still writes its log. So
+   * the followers go first, and then this leader hands over and asks its successor. A turn is only advice: `SnapshotTaker` bounds the wait.
+   */
+  #nextTurn(all: Reporter[], members: LedMembers, { term, time }: LedCluster): NodeId | undefined {
+    const { id, bounds, logger } = this.#host;
+    const quiet = this.#quiet?.term === term ? this.#quiet : { term, since: time };
+    this.#quiet = undefined;
+    for (const member of all) this.#noteHandOver(member);
+    // Until this leader takes commands, the last one may not have answered its callers.
+    if (this.holdsCommands(term)) return undefined;
+    const others = all.filter((each) => each.id !== id && !each.isSilent);
+    const waiting = others.filter(({ activity }) => activity === "waiting");
+    if (waiting.some((each) => each.id === this.#notice.turn)) return this.#notice.turn;
+    if (others.some(({ activity, notice }) => activity === "holding" || !notice)) return undefined;
+    if (waiting.length > 0 || this.#activity !== "waiting") return waiting[0]?.id;
+
+    const isOpen =
+      others.some(({ activity }) => activity === "doubting") ||
+      all.some(({ formatVersion = 0 }) => formatVersion > this.#machine.version);
+    if (isOpen || !others.some(({ canLead }) => canLead)) return id;
+    this.#quiet = quiet;
+    const restsUntil = (this.#handedOverAt ?? -Infinity) + bounds.handOverRestMs;
+    if (time < quiet.since + QUIET_MS || atLimit("handOverRestMs", time < restsUntil))
+      return undefined;
+    // The member with the newest snapshot is the last one to need another.
+    const [best] = others
+      .filter(({ canLead, keepsUp }) => canLead && keepsUp)
+      .toSorted((one, other) => (other.savedIndex ?? 0) - (one.savedIndex ?? 0));
+    if (best === undefined || members.handOver([best]) === undefined) return undefined;
+    this.#handedOverAt = time;
+    logger.info(`hands over to ${best.name}, so that commands go on during its own snapshot`);
+    return undefined;
   }
 
   #unfitText(): string {

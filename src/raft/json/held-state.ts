@@ -61,6 +61,10 @@ const SMALL_VALUES = 5000;
  */
 const RECHECK = { rest: 10, largeRest: 100, pauseMs: 500 };
 
+/** A snapshot is expected to take this many times as long as a check, which writes nothing. The state can also grow until the next check. */
+const HOLD_PER_CHECK = 2;
+const CHECKER: Visitor = { leaf() {}, open() {}, again() {}, close() {} };
+
 /** More records than this stay in the order of the state, because sorting them would block. */
 const MAX_SORTED = 30_000;
 
@@ -89,6 +93,8 @@ export class HeldState {
   host: MachineHost | undefined;
   /** See `Supervised.unfit`. */
   unfit: string | undefined;
+  /** Time in milliseconds for which the next snapshot is expected to hold commands. */
+  expectedHoldMs = 0;
   /** The walks for which commands wait. */
   readonly #holds = new Set<Promise<void>>();
   /** The number of values and of commands at the last walk, and the time from which the next one is cheap. */
@@ -128,7 +134,7 @@ export class HeldState {
   }
 
   #check(): void {
-    const done = this.#run(new Walk(this.value, { leaf() {}, open() {}, again() {}, close() {} }));
+    const done = this.#run(new Walk(this.value, CHECKER));
     this.#isChecking = done !== undefined;
     // It fails only if the node stops.
     void done?.catch(() => undefined).then(() => (this.#isChecking = false));
@@ -237,10 +243,12 @@ export class HeldState {
     // A check can miss what commands do meanwhile, but a snapshot cannot.
     this.unfit = walk.unfit;
     this.#rest(walk.values, applied, startedAt);
+    if (walk.visitor === CHECKER) this.expectedHoldMs *= HOLD_PER_CHECK;
   }
 
   #rest(values: number, applied: number, startedAt: number): void {
     const now = this.host?.clock.now() ?? 0;
+    this.expectedHoldMs = now - startedAt;
     const isUrgent = this.unfit !== undefined || values <= SMALL_VALUES;
     const restMs = (isUrgent ? RECHECK.rest : RECHECK.largeRest) * (now - startedAt);
     this.#walked = { values, applied, restsUntil: now + Math.max(RECHECK.pauseMs, restMs) };
@@ -356,13 +364,13 @@ class Walk {
   objects = 0;
   /** Number of keys of the largest object. */
   widest = 0;
-  readonly #visitor: Visitor;
+  readonly visitor: Visitor;
   readonly #stack: Cursor[] = [];
   /** The numbers of the objects, newest first. One `Map` holds at most 2^24 entries. */
   readonly #ids = [new Map<object, number>()];
 
   constructor(root: object, visitor: Visitor, isSorted = false) {
-    this.#visitor = visitor;
+    this.visitor = visitor;
     const cursor = this.#open(root);
     // The hashes in a cycle depend on where the walk enters it.
     if (isSorted && cursor.size <= STEP) cursor.keys?.sort();
@@ -371,7 +379,7 @@ class Walk {
 
   /** Visits some values, and returns whether more are left. */
   step(): boolean {
-    const [stack, visitor] = [this.#stack, this.#visitor];
+    const [stack, visitor] = [this.#stack, this.visitor];
     for (const end = this.values + STEP; this.values < end && stack.length > 0; this.values += 1) {
       const top = stack.at(-1) as Cursor;
       if (!top.next(this.#onUnfit)) visitor.close(stack.pop() as Cursor, stack.at(-1));

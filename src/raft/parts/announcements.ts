@@ -104,6 +104,7 @@ export class Announcements implements Part {
         formatVersion: (isSelf ? this.#settings : this.#node.members.introductionOf(id))
           ?.formatVersion,
         canLead: isFit && isVoter(configuration, id),
+        keepsUp: peer !== undefined && peer.health.lastApplied >= peer.health.awaitedIndex,
         answer: (text) => {
           const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;
           if (isSelf) this.#receive(answer);

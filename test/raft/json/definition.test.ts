@@ -6,6 +6,7 @@ import { describe, expect, test } from "vitest";
 import { jsonCommand, resultFrom } from "../../../src/raft/json/commands.ts";
 import { Coordinator } from "../../../src/raft/json/coordinator.ts";
 import { Machine } from "../../../src/raft/json/machine.ts";
+import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { fromText, toText } from "../../../src/raft/json/values.ts";
 import { Lines } from "../../store/embed/members.ts";
 import { ManualTimers } from "../../support/manual-clock.ts";
@@ -19,6 +20,7 @@ function member<State extends object>(initial: State, change: (state: State) => 
   coordinator.start({
     id: "n1/a",
     logger,
+    bounds: BOUNDS,
     clock: new ManualTimers(),
     scratch: undefined,
     logAtStart: { index: 0, term: 0 },

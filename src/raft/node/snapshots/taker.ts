@@ -48,6 +48,9 @@ const REST = 10;
 /** The snapshots after comparisons write at most this many bytes per millisecond, which is 1.4 GB a day. */
 const AGREED_BYTES_PER_MS = 16;
 
+/** A member that has had no leader for this many election timeouts stops waiting for its turn. */
+const LEADERLESS_TIMEOUTS = 4;
+
 type SnapshotTaken = Extract<Input, { readonly type: "snapshotTaken" }>;
 
 /** A snapshot in progress. */
@@ -122,6 +125,8 @@ export class SnapshotTaker {
   #endedAt: number;
   #lackedRoom = false;
   #tookMs = 0;
+  /** The time and the size of the log when the next snapshot first waited for its turn, and the last time with a leader. */
+  #waiting: { readonly since: number; readonly logBytes: number; ledAt: number } | undefined;
 
   constructor(settings: Settings, node: SnapshotHost) {
     this.#settings = settings;
@@ -142,6 +147,7 @@ export class SnapshotTaker {
   onRestored(index: LogIndex): void {
     this.#marks.restart(index);
     this.#taken = this.#marks.end;
+    this.#waiting = undefined;
   }
 
   /**
@@ -183,9 +189,30 @@ export class SnapshotTaker {
     compactTo: (cut: LogIndex) => LogIndex,
   ): Promise<SnapshotTaken | undefined> | undefined {
     // A durable state can be ahead of these entries after a restart. A new member has no cluster to name in a snapshot yet.
-    if (last.index < Math.max(1, stateIndex)) return undefined;
-    if (this.#taking !== undefined || !this.#isPossible()) return undefined;
-    return this.#isDue() || this.#isAsked() ? this.#take(last, compactTo(this.#cut())) : undefined;
+    const isPossible =
+      last.index >= Math.max(1, stateIndex) && this.#taking === undefined && this.#isPossible();
+    const isUrgent = isPossible && this.#isUrgent();
+    const isDue = isPossible && !isUrgent && (this.#isPeriodic() || this.#isAgreed());
+    return this.#hasTurn(isDue) || isUrgent ? this.#take(last, compactTo(this.#cut())) : undefined;
+  }
+
+  /** Whether a snapshot is due, and need not wait for other members. This method alone bounds the wait, whatever the leader does. */
+  #hasTurn(isDue: boolean): boolean {
+    const { extension, bounds, raft } = this.#settings;
+    const { supervised } = extension;
+    if (supervised === undefined) return isDue;
+    const isWaiting = isDue && supervised.holdsLong;
+    const hasTurn = supervised.askForTurn(isWaiting);
+    if (!isWaiting) return isDue;
+    const [{ now, leader }, { logBytes }] = [this.#node.state, this];
+    const waiting = (this.#waiting ??= { since: now, logBytes, ledAt: now });
+    if (leader !== undefined) waiting.ledAt = now;
+    return (
+      hasTurn ||
+      now >= waiting.ledAt + LEADERLESS_TIMEOUTS * raft.electionTimeoutMs ||
+      atLimit("turnWaitMs", now >= waiting.since + bounds.turnWaitMs) ||
+      atLimit("turnWaitBytes", logBytes >= waiting.logBytes + bounds.turnWaitBytes)
+    );
   }
 
   /**
@@ -244,30 +271,31 @@ export class SnapshotTaker {
     return (doubt ?? unfit) === undefined;
   }
 
-  /**
-   * Whether an early snapshot of a definition is due: the machine asks for it, or the members have agreed on a later state. A restart with
-   * other code then repeats only the last commands.
-   */
-  #isAsked(): boolean {
+  /** Whether a snapshot is due that waits for no other member: it is forced, the disk is short, or the machine asks for it. */
+  #isUrgent(): boolean {
+    const { index } = this.#taken;
+    if (this.isForced || this.#savesSpace(this.#marks.end.index - index)) return true;
+    const { snapshotThrough = 0 } = this.#settings.extension.supervised ?? {};
+    return snapshotThrough > index && this.#ageMs >= REST * this.#tookMs;
+  }
+
+  /** Whether the members of a definition have agreed on a later state. After its snapshot, a restart with other code repeats only the last commands. */
+  #isAgreed(): boolean {
     const { supervised } = this.#settings.extension;
     if (supervised === undefined) return false;
     const { index } = this.#taken;
-    if (supervised.snapshotThrough > index) return this.#ageMs >= REST * this.#tookMs;
     const agreed = Math.min(this.#node.parts.verifier.agreedIndex, supervised.changedAt);
     if (agreed <= index || supervised.unsureThrough > index) return false;
     return this.#ageMs >= Math.max(REST * this.#tookMs, this.#size / AGREED_BYTES_PER_MS);
   }
 
-  #isDue(): boolean {
+  #isPeriodic(): boolean {
     const { snapshot, stateMachine, bounds } = this.#settings;
     const entries = this.#marks.end.index - this.#taken.index;
-    if (this.isForced || this.#savesSpace(entries)) return true;
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
     const factor = this.#node.parts.verifier.isDisputed ? DISPUTE_FACTOR : 1;
-    // Commands wait for the snapshot of a large definition, so its members should take turns.
-    const stagger = this.#settings.load.graceMs === 0 ? 1 : this.#flushShare;
-    const share = durable === undefined ? factor * stagger : this.#flushShare;
+    const share = durable === undefined ? factor : this.#flushShare;
     const isLong =
       atLimit("everyEntries", entries >= share * snapshot.everyEntries) ||
       atLimit("everyBytes", bytes >= share * snapshot.everyBytes);
@@ -278,7 +306,7 @@ export class SnapshotTaker {
     if (!isLong || !atLimit("smallSnapshotBytes", this.#size > bounds.smallSnapshotBytes))
       return isLong;
     // Includes the headers of the entries, because commands without payload make the log grow, too.
-    return bytes + entries * ENTRY_HEADER_BYTES >= (EXPANSION_FACTOR * this.#size) / stagger;
+    return bytes + entries * ENTRY_HEADER_BYTES >= EXPANSION_FACTOR * this.#size;
   }
 
   async #take(
@@ -287,6 +315,7 @@ export class SnapshotTaker {
   ): Promise<SnapshotTaken | undefined> {
     const [former, wasForced] = [this.#taken, this.isForced];
     this.#taken = this.#marks.end;
+    this.#waiting = undefined;
     this.#lackedRoom = false;
     this.isForced = false;
     const { stateMachine, storage, clock } = this.#settings;

@@ -24,6 +24,7 @@ async function start(codes: readonly Code[], options: JournalOptions = {}) {
       start: () => undefined,
       onTurn: () => undefined,
       holdsCommands: () => false,
+      askForTurn: () => false,
       decide: () => undefined,
       whileLeading: () => undefined,
     };
@@ -31,6 +32,7 @@ async function start(codes: readonly Code[], options: JournalOptions = {}) {
     const fixed = {
       isWrong: false,
       wantsRepair: false,
+      holdsLong: false,
       needsOperator: false,
       wayOut: "",
       snapshotThrough: 0,
