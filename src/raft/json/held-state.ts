@@ -366,7 +366,10 @@ class Walk {
   widest = 0;
   readonly visitor: Visitor;
   readonly #stack: Cursor[] = [];
-  /** The numbers of the objects, newest first. One `Map` holds at most 2^24 entries. */
+  /**
+   * The numbers of the objects, newest first. A `Map` that grows moves all its entries in one step, which takes over 100 ms for a million. So
+   * there are several. Each one costs a lookup per object, so the later ones are larger.
+   */
   readonly #ids = [new Map<object, number>()];
 
   constructor(root: object, visitor: Visitor, isSorted = false) {
@@ -404,7 +407,8 @@ class Walk {
 
   #open(item: object): Cursor {
     const id = this.objects++;
-    if (this.#ids[0]?.set(item, id).size === 2 ** 22) this.#ids.unshift(new Map());
+    const maxIds = (2 ** 19) << Math.min(3, (this.#ids.length - 1) >> 1);
+    if (this.#ids[0]?.set(item, id).size === maxIds) this.#ids.unshift(new Map());
     let cursor: Cursor;
     if (isProxy(item)) this.#onUnfit("is a Proxy, which cannot be stored");
     try {
