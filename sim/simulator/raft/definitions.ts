@@ -31,7 +31,7 @@ import type { Ghost } from "../safety/ghost.ts";
 import type { Action } from "../schedule/action.ts";
 import { withRollout } from "../schedule/deployment.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
-import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
+import { withQuotas, withSmallLimits, withTurns } from "../schedule/limits.ts";
 import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { describeValue, differenceOf, isObject } from "../util/values.ts";
@@ -72,7 +72,7 @@ export function generateForDefinitions(seed: number, options: GenerateOptions): 
   const profile = changesMembers ? "members" : "default";
   const plain = generateWith(seed, profile, { nodes, operationsPerSecond, durationMs });
   const small = features.has("small limits") ? withSmallLimits(withQuotas(plain), "gentle") : plain;
-  const drawn = { ...small, programSeed: seed };
+  const drawn = { ...(features.has("slices") ? withTurns(small) : small), programSeed: seed };
   // The checks describe a single cluster.
   const faults = drawn.faults.filter(({ action }) => action.type !== "new-cluster");
   let lastId = Math.max(0, ...drawn.faults.map(({ id }) => id));
@@ -501,7 +501,7 @@ function breaksAtMs({ seed, programSeed = seed }: Schedule): number {
 }
 
 /** Makes the machine's own work take time, so that other events come between its slices. */
-function slowDown(machine: Supervised): void {
+export function slowDown(machine: Supervised): void {
   const start = machine.start.bind(machine);
   let workedMs = 0;
   machine.start = ({ clock, ...host }) => {

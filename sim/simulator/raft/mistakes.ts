@@ -24,8 +24,10 @@ import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Action } from "../schedule/action.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
+import { withTurns } from "../schedule/limits.ts";
 import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
+import { slowDown } from "./definitions.ts";
 import { NAME, Replicas } from "./replicas.ts";
 import { isPlanned, type DirectCall, type Send } from "./workload.ts";
 
@@ -74,7 +76,7 @@ export function generateForMistakes(seed: number, options: GenerateOptions): Sch
     ]);
   }
   return {
-    ...drawn,
+    ...(seed % 2 === 0 ? withTurns(drawn) : drawn),
     profile: "mistakes",
     raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },
     snapshot: refuses || rng.chance(700_000) ? { keepEntries: 50 } : drawn.snapshot,
@@ -99,6 +101,7 @@ export class MistakesApplication implements Application<DirectCall> {
 
   member(place: MemberPlace): ApplicationMember {
     return this.#replicas.member(place, this.#definitionOf(place), (machine) => {
+      if (place.schedule.limits?.longHoldMs !== undefined) slowDown(machine);
       const start = machine.start.bind(machine);
       machine.start = (host) => {
         if (!host.scratch?.found) this.#shown.set(place.slot, new Set());
@@ -113,6 +116,8 @@ export class MistakesApplication implements Application<DirectCall> {
       scheduler.after(1000 * ms, KIND.fault, undefined, run);
     for (const { atMs, slot, code } of deploymentsOf(schedule))
       after(atMs, () => this.#replicas.deploy(slot, code));
+    // This also checks that no snapshot waits for its turn longer than it may.
+    const withinMs = SAVED_WITHIN_MS + (schedule.limits?.turnWaitMs ?? 0);
     const watch = (slot: number): void => {
       const node = nodeAt(slot);
       const { outcome, index = 0, members = [] } = node?.status().verification ?? {};
@@ -122,7 +127,7 @@ export class MistakesApplication implements Application<DirectCall> {
       const isUndisputed = () =>
         nodeAt(slot) === node && node?.status().verification?.outcome === "equal";
       if (outcome === "equal" && isEqual)
-        after(SAVED_WITHIN_MS, () => isUndisputed() && this.#agreed.set(slot, index));
+        after(withinMs, () => isUndisputed() && this.#agreed.set(slot, index));
     };
     for (let slot = 0; slot < schedule.nodes; slot += 1) after(0, () => watch(slot));
     return this.#replicas.workload(world, this.#send, 0);

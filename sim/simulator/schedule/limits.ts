@@ -64,6 +64,14 @@ const SCARCE = {
   attendance: [1],
 } as const;
 
+/** The limits of long snapshots. In a seed with slices, the walk of a small state takes about 50 ms. */
+const TURNS = {
+  longHoldMs: [0, 0, 70],
+  handOverRestMs: [500, 5000],
+  turnWaitMs: [300, 3000, 3000],
+  turnWaitBytes: [1000, 1_000_000],
+} as const;
+
 /** No caller may notice these. */
 const GENTLE = {
   maxInFlight: [1, 3],
@@ -125,10 +133,7 @@ const GENTLE = {
   recordedBytes: [1],
   batchedMessagesLength: [1],
   ownLoads: [1, 2],
-  longHoldMs: [0, 50],
-  handOverRestMs: [500, 5000],
-  turnWaitMs: [300, 3000],
-  turnWaitBytes: [300, 3000],
+  ...TURNS,
 } as const satisfies Record<
   | Exclude<keyof Limits, keyof (typeof HARSH & typeof SCARCE) | "historyBlockBytes">
   | "runningBytes"
@@ -229,6 +234,14 @@ export function withSmallLimits(schedule: Schedule, kind?: "gentle"): Schedule {
     snapshot.everyEntries &&= Math.max(30, snapshot.everyEntries);
   }
   return { ...schedule, snapshot, limits };
+}
+
+/** Lets the members of `replicate` take turns with their snapshots, in two of three seeds. */
+export function withTurns(schedule: Schedule): Schedule {
+  const rng = new Rng(schedule.seed, "generate turns");
+  if (rng.chance(333_333)) return schedule;
+  const drawn = Object.entries(TURNS).map(([name, all]) => [name, rng.pick<number>(all)] as const);
+  return { ...schedule, limits: { ...schedule.limits, ...Object.fromEntries(drawn) } };
 }
 
 /** Lets the data of some nodes reach their quota for a while, in a sixth of the seeds. */

@@ -1,6 +1,7 @@
 /**
  * Makes the decisions that depend on the code of all members: which exceptions count, and when the next version comes into force. Each member
- * reports to the leader outside of the log, and the leader writes a `Decision` to the log.
+ * reports to the leader outside of the log, and the leader writes a `Decision` to the log. The same reports let members take turns with long
+ * snapshots.
  *
  * A command may fail only if no caller has heard that it succeeded. A majority of exceptions does not show that: the leader may have had other
  * code, and all members may have a typo since their restart. Only a leader answers callers, and the log names each leader before it takes
@@ -311,7 +312,8 @@ export class Coordinator implements Supervised, Announcer {
     const others = all.filter((each) => each.id !== id && !each.isSilent);
     const waiting = others.filter(({ activity }) => activity === "waiting");
     if (waiting.some((each) => each.id === this.#notice.turn)) return this.#notice.turn;
-    if (others.some(({ activity, notice }) => activity === "holding" || !notice)) return undefined;
+    const mayHold = ({ activity, notice }: Reporter) => activity === "holding" || !notice;
+    if (this.#activity === "holding" || others.some(mayHold)) return undefined;
     if (waiting.length > 0 || this.#activity !== "waiting") return waiting[0]?.id;
 
     const isOpen =

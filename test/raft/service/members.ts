@@ -2,7 +2,7 @@
 
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { withClients } from "../../../src/raft/client/index.ts";
-import type { Replicated, Storage } from "../../../src/raft/index.ts";
+import type { NodeOptions, Replicated, Storage } from "../../../src/raft/index.ts";
 import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
 import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
 import { DefinitionCalls, MemberCalls } from "../../../src/raft/service/calls.ts";
@@ -13,11 +13,25 @@ type Commands = Record<string, (state: never, input?: unknown) => unknown>;
 type Member<State> = Replicated<State, Commands> & { logger: Lines; kill(): Promise<void> };
 
 /** Starts one member for each definition. They are numbered from 1, and the first one leads. */
-export async function membersOf<State = Record<string, unknown>>(...definitions: object[]) {
+export function membersOf<State = Record<string, unknown>>(...definitions: object[]) {
+  return membersWith<State>({}, ...definitions);
+}
+
+interface Setup {
+  readonly node?: Pick<NodeOptions, "snapshot" | "verifyEveryMs" | "bounds">;
+  /** Gets each state machine before its start. */
+  readonly prepare?: (machine: ReturnType<typeof stateMachineOf>, n: number) => void;
+}
+
+export async function membersWith<State>(
+  { node: shared = {}, prepare }: Setup,
+  ...definitions: object[]
+) {
   const storages = new Map<string, Storage>();
   const lostTypes = new Set<string>();
   const cluster = Cluster.prepare<unknown, unknown, unknown>({
     size: definitions.length,
+    node: shared,
     policy: ({ type }) => (lostTypes.has(type) ? [] : [0]),
     storage: (storage, id) => (storages.set(id, storage), storage),
   });
@@ -29,6 +43,7 @@ export async function membersOf<State = Record<string, unknown>>(...definitions:
   async function start(n: number, definition: object): Promise<Member<State>> {
     const [id, logger, options] = [`n${n}`, new Lines(), cluster.clientOptions(`c${n}`)];
     const stateMachine = stateMachineOf(definition as AnyDefinition);
+    prepare?.(stateMachine, n);
     const joining = {
       members: undefined,
       join: cluster.ids.map((each) => `${each}:1`),
