@@ -288,6 +288,8 @@ function heal(simulation: Simulation, core: readonly number[]): void {
   nemesis.freeze();
   // Clients must make progress even if they outnumber the sessions, so this limit stays until each has made a call.
   restoreLimits(simulation.limits, "maxSessions");
+  // From now on, no snapshot is a reason to hand over, so each change of the leader needs a fault.
+  Object.assign(simulation.limits, { longHoldMs: Infinity });
   network.heal();
   clients.healAll();
   network.addresses.correctEndpoints();
