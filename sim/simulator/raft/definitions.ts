@@ -103,12 +103,16 @@ interface Seen {
   ending: number;
 }
 
+type Limit = { readonly signal: AbortSignal | undefined; readonly timeoutMs: number };
+
 export class DefinitionsApplication implements Application<DirectCall> {
   readonly #replicas = new Replicas((replica) => this.#onReplica(replica));
   readonly #program: Program;
   readonly #model: ProgramModel;
   readonly #seen = new Map<Replica, Seen>();
   readonly #rejected = new Set<number>();
+  /** The name of a member with the id of each call that it has applied. */
+  readonly #runs = new Set<string>();
   /** The number of commands in the state after the log entries that have ended a batch. */
   readonly #counts = new Map<number, number>();
   /** The most commands, and the highest version, that a caller has seen. */
@@ -188,6 +192,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
         }
         if (read(state, "digest") === BROKEN) return write(state, "count", countOf(state) + 1);
         if (state !== lastState) model.checkState("same-state", who, (lastState = state), version);
+        this.#runs.add(`${who} ${input.id}`);
         model.onCommand(who, state, name, input, { ...info, version });
         if (this.#rejected.has(input.id))
           this.#report("correct-results", `call ${input.id} was rejected, but ${who} applies it`);
@@ -285,17 +290,22 @@ export class DefinitionsApplication implements Application<DirectCall> {
     return { outcome: "ok", answer: `has ${got.count} commands` };
   };
 
-  async #write(who: string, replica: Replica, id: number, isRemote: boolean, options: object) {
+  async #write(who: string, replica: Replica, id: number, isRemote: boolean, options: Limit) {
     const { name, input } = this.#program.callOf(id);
     const before = { ...this.#newest };
+    const { clock } = replica.member.calls.settings;
+    const deadline = clock.now() + options.timeoutMs;
+    const isLate = (): boolean => options.signal?.aborted === true || clock.now() + 1 >= deadline;
     const call = isRemote
       ? replica.member.propose(jsonCommand(name, input), options)
       : replica.calls.propose(name, input, options);
     spoil(input.value);
+    // A member keeps the results for which their batch had no room, but it can get a command in a snapshot instead.
+    const mayLackResult = (): boolean => !this.#runs.has(`${idOf(replica.slot)} ${id}`) || isLate();
     const outcome = await call.then(describeValue, (error: unknown) => {
       if (isRefusal(error)) return describeRefusal(error);
       if (isRaftError(error, "RAFT_APPLY_FAILED") && error.outcome === "unknown")
-        return /large result/.test(error.message) && input.ending === "large" ? undefined : FAILED;
+        return /large result/.test(error.message) && mayLackResult() ? undefined : FAILED;
       if (isRaftError(error) && error.outcome === "rejected") {
         if (this.#model.applied.has(id))
           this.#report("correct-results", `${who} is applied, but rejected`);

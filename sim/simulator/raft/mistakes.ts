@@ -24,6 +24,7 @@ import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Action } from "../schedule/action.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
+import { withSmallLimits } from "../schedule/limits.ts";
 import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { NAME, Replicas } from "./replicas.ts";
@@ -74,7 +75,7 @@ export function generateForMistakes(seed: number, options: GenerateOptions): Sch
     ]);
   }
   return {
-    ...drawn,
+    ...withSmallLimits(drawn, "gentle"),
     profile: "mistakes",
     raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },
     snapshot: refuses || rng.chance(700_000) ? { keepEntries: 50 } : drawn.snapshot,

@@ -84,12 +84,12 @@ export class Replicas {
 
   /** Implements `Application.member`. */
   member(
-    { slot, clock }: MemberPlace,
+    { slot, clock, limits }: MemberPlace,
     definition: AnyDefinition,
     prepare: (machine: Supervised) => void,
   ): ApplicationMember {
     const acceptFailure = this.#acceptFailure.get(slot);
-    const stateMachine = stateMachineOf({ ...definition, acceptFailure });
+    const stateMachine = stateMachineOf({ ...definition, acceptFailure }, limits);
     this.machines.set(slot, stateMachine.machine);
     prepare(stateMachine.extension?.supervised as Supervised);
     return withClients(stateMachine, { clock }) as ApplicationMember;

@@ -113,6 +113,7 @@ const GENTLE = {
   pieceBytes: [150, 600],
   batchedCalls: [2, 3],
   writeBatchBytes: [20, 60],
+  batchResultsLength: [0, 40, 400],
   stagedBytes: [1, 300],
   enqueuedBytes: [1, 100],
   rangeBytes: [1, 40],

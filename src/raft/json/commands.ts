@@ -42,7 +42,7 @@ export const MARK = {
   decision: "=",
   refusal: "!",
   error: "?",
-  /** A result for which its batch has no room. The sender's member keeps it under the number that follows. */
+  /** A result for which its batch has no room. The sender's member keeps it under this line, which has its number and its checksum. */
   kept: ">",
 } as const;
 

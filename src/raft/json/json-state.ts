@@ -2,6 +2,7 @@
 
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Wait } from "../interfaces/waiting.ts";
+import type { Bounds } from "../util/bounds.ts";
 import { checkOptions } from "../util/check-options.ts";
 import type { JsonCommand } from "./commands.ts";
 import { Coordinator } from "./coordinator.ts";
@@ -76,8 +77,9 @@ export function jsonState<
 /** Like `jsonState`, for a definition that satisfies `definitionRules`. @internal */
 export function stateMachineOf(
   definition: AnyDefinition,
+  bounds?: Bounds,
 ): ExtendedMachine<string> & { readonly machine: Machine; version(): number } {
-  const machine = new Machine(definition);
+  const machine = new Machine(definition, bounds);
   const coordinator = new Coordinator(machine, definition);
   const query = (asked: unknown): unknown => machine.query(asked);
   return {

@@ -9,6 +9,7 @@
  * exceptions.
  */
 
+import { crc32 } from "node:zlib";
 import { isPromise } from "node:util/types";
 import type { LogIndex, NodeId, Term } from "../core/types.ts";
 import { isError, isRaftError, RaftError, rejection, Unserializable } from "../errors.ts";
@@ -16,7 +17,7 @@ import type { MachineHost } from "../interfaces/extension.ts";
 import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Notifier, Wait } from "../interfaces/waiting.ts";
-import { BOUNDS } from "../util/bounds.ts";
+import { atLimit, BOUNDS, type Bounds } from "../util/bounds.ts";
 import { isObject, putField, sizeOf } from "../util/check-options.ts";
 import { privateText } from "../util/logging.ts";
 import { isRefusal } from "../util/refusal.ts";
@@ -72,9 +73,6 @@ const NOT_JSON = "the command is not a name with JSON: use jsonCommand";
 /** The limits of a batch. The name of its sender needs a few bytes, too. */
 const BATCH = { commands: BOUNDS.batchedCalls, bytes: BOUNDS.writeBatchBytes + 64 };
 
-/** Maximum number of characters of the results in a batch. As UTF-8, they fit into a response. */
-const MAX_BATCH_RESULTS = 2 ** 20;
-
 /** Number of characters from which a result causes a warning. */
 const LARGE_RESULT = 100_000;
 
@@ -97,11 +95,12 @@ export class Machine {
   snapshotThrough: LogIndex = 0;
   /** The exception of `upgrade` as a `privateText`, if it has thrown in this process. */
   failedUpgrade: string | undefined;
-  /** Gets the results for which their batch has no room. */
-  keep: ((sender: string, index: number, result: string) => void) | undefined;
+  /** Gets the results for which their batch has no room, and the keys that stand for them there. */
+  keep: ((sender: string, key: string, result: string) => void) | undefined;
   /** Gets each version that comes into force, or arrives in a snapshot. */
   onVersion: ((outline: Outline) => void) | undefined;
   watermark: Watermark | undefined;
+  readonly #bounds: Bounds;
   readonly #changes = new Notifier();
   /** The exceptions so far. The header gets them at the end of an entry. */
   #exceptions = NO_EXCEPTIONS;
@@ -111,7 +110,8 @@ export class Machine {
   #hasWarned = false;
 
   /** Takes a definition that satisfies `definitionRules`. Throws `RAFT_INVALID_OPTION`. */
-  constructor(definition: AnyDefinition) {
+  constructor(definition: AnyDefinition, bounds: Bounds = BOUNDS) {
+    this.#bounds = bounds;
     this.versions = new Map([...versionsOf(definition)].map(([at, each]) => [at, versionOf(each)]));
     this.newest = definition.version ?? 1;
     this.state = new HeldState(copyOf("initial", definition.initial));
@@ -251,15 +251,16 @@ export class Machine {
   *#applyBatch(text: string, entry: AppliedCommand): Generator<void, string> {
     const [sender = "", ...lines] = text.split(MARK.parsed);
     const results: string[] = [];
-    let room = MAX_BATCH_RESULTS;
+    let room = this.#bounds.batchResultsLength;
     for (const line of lines) {
       if (results.length > 0) this.header.indexOffset += 1;
       // The caller of an empty line has given up.
       let result = line && this.#applyCommand(line, entry);
-      if (result.length > room) {
-        const { index } = this.#infoOf(entry);
-        this.keep?.(sender, index, result);
-        result = `${MARK.kept}${index}`;
+      if (atLimit("batchResultsLength", result.length > room)) {
+        // The caller's member can have other code than the leader, and so another result.
+        const key = `${MARK.kept}${this.#infoOf(entry).index} ${crc32(result)}`;
+        this.keep?.(sender, key, result);
+        result = key;
       } else room -= result.length;
       results.push(result);
       yield;

@@ -112,8 +112,8 @@ export class DefinitionCalls {
   readonly #member: MemberCalls;
   readonly #machine: Machine;
   readonly #batched: WriteConditions;
-  /** The results for which their batch had no room, by the number of the command. This member has computed them, too. */
-  readonly #kept = new Map<number, { readonly line: string; readonly at: number }>();
+  /** The results for which their batch had no room, by their keys. This member has computed them, too. */
+  readonly #kept = new Map<string, { readonly line: string; readonly at: number }>();
   #wasReady = false;
   #watchesRestUntil = -Infinity;
 
@@ -122,9 +122,9 @@ export class DefinitionCalls {
     this.#machine = machine;
     const own = randomHex(member.calls.settings.random);
     this.#batched = { batcher: batcherOf(own) };
-    machine.keep = (sender, index, line) => {
+    machine.keep = (sender, key, line) => {
       for (const [old, { at }] of this.#kept) if (this.#now > at + KEEP_MS) this.#kept.delete(old);
-      if (sender === own) this.#kept.set(index, { line, at: this.#now });
+      if (sender === own) this.#kept.set(key, { line, at: this.#now });
     };
   }
 
@@ -199,12 +199,7 @@ export class DefinitionCalls {
   #send(bytes: Uint8Array, options?: CallOptions, conditions?: WriteConditions): Promise<unknown> {
     const startedAt = this.#now;
     return this.#member.calls.propose(bytes, this.#accept, options, callRules, conditions).then(
-      (line) =>
-        line.startsWith(MARK.kept)
-          ? this.#keptResult(Number(line.slice(1)), this.#restOf(options, startedAt))
-          : line.startsWith(FAILED)
-            ? this.#failure(line, this.#restOf(options, startedAt))
-            : resultFrom(line),
+      (line) => this.#resultOf(line, options, startedAt),
       (error: RaftError) => {
         // A full disk refuses a whole batch, although it may have room for this command.
         if (!conditions || error.outcome !== "rejected" || error.code !== "RAFT_NO_SPACE")
@@ -219,6 +214,13 @@ export class DefinitionCalls {
     return Array.isArray(result) ? (result[0] as string) : textOf(result);
   };
 
+  #resultOf(line: string, options: CallOptions | undefined, startedAt: number): unknown {
+    if (line.startsWith(FAILED)) return this.#failure(line, this.#restOf(options, startedAt));
+    if (!line.startsWith(MARK.kept)) return resultFrom(line);
+    const kept = this.#keptLine(line, this.#restOf(options, startedAt));
+    return kept.then((own) => this.#resultOf(own, options, startedAt));
+  }
+
   /** Rejects once a snapshot has the failed command. The error often ends the process, and corrected code must not meet that command again. */
   async #failure(line: string, { signal, timeoutMs = SAVE_MS }: CallOptions): Promise<unknown> {
     const { node, acknowledged, read } = this.#member;
@@ -232,14 +234,13 @@ export class DefinitionCalls {
     return resultFrom(line);
   }
 
-  async #keptResult(index: number, { signal, timeoutMs }: CallOptions): Promise<unknown> {
+  async #keptLine(key: string, { signal, timeoutMs }: CallOptions): Promise<string> {
     const line = await this.#member
-      .read(() => this.#kept.get(index)?.line, { signal, timeoutMs, ...LOCAL })
+      .read(() => this.#kept.get(key)?.line, { signal, timeoutMs, ...LOCAL })
       .catch(() => undefined);
-    this.#kept.delete(index);
-    if (typeof line === "string") return resultFrom(line);
-    const text = "the command was applied, but this member has not computed its large result";
-    throw new RaftError("RAFT_APPLY_FAILED", text, { outcome: "unknown" });
+    this.#kept.delete(key);
+    const text = "the command has run, but this member has not computed the leader's large result";
+    return typeof line === "string" ? line : errorLine("RAFT_APPLY_FAILED", "unknown", text);
   }
 
   /** Runs a query that can wait for a change. By default, it has no time limit. */

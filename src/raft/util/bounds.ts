@@ -52,6 +52,8 @@ export const BOUNDS = {
   /** Maximum number of a client's calls that share one command, and their maximum size in bytes. Larger writes gain nothing. */
   batchedCalls: 256,
   writeBatchBytes: 64 * 1024,
+  /** Maximum number of characters of the results in a batch of `replicate`. As UTF-8, they fit into a response. It is the same on all members. */
+  batchResultsLength: 2 ** 20,
   /** Size in bytes of the batches in which staged changes are written. */
   stagedBytes: 128 * 1024,
   /** Size in bytes of the batches that store the data which a member keeps across a restart. */

@@ -271,6 +271,18 @@ test.each(["close", "kill"] as const)(
   },
 );
 
+test("a caller does not get a large result of its own member that the leader has not computed @slow", async () => {
+  const large = (letter: string) =>
+    bankOf((_, name) => (name === "pay" ? "a" : letter).repeat(600_000));
+  const { at, settle } = await membersOf(large("b"), large("b"), large("c"));
+
+  const calls = ["pay", "freeze", "pay"].map((name) => at(3).propose(name));
+  const ends = await settle(Promise.allSettled(calls));
+
+  expect(ends.map(({ status }) => status)).toEqual(["fulfilled", "rejected", "fulfilled"]);
+  expect(ends[1]).toMatchObject({ reason: FAILED });
+});
+
 test("a subclass of Refusal with a name of its own is a refusal, too", async () => {
   class Taken extends Refusal {
     override readonly name = "Taken";
