@@ -307,10 +307,10 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
     await this.#callOn<true>(process, what, "unknown", (node, end) => {
       const text = `the script calls ${what}`;
       this.#simulation.recorder.emit({ type: "operator", node: process.slot, text });
-      // The operator rejects with another error only after a crash.
+      // After a crash, `#callOn` has its own error.
       run(node).then(
         () => end(true),
-        (error: unknown) => isRaftError(error) && end(error),
+        (error: Error) => process.node === node && end(error),
       );
     });
   }
@@ -320,10 +320,10 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
     process: SimProcess,
     what: string,
     outcome: "unknown" | "rejected",
-    run: (node: RaftNode, end: (reply: Reply | RaftError) => void) => void,
+    run: (node: RaftNode, end: (reply: Reply | Error) => void) => void,
   ): Promise<Reply> {
     const [node, actor] = [nodeOf(process), process.incarnation?.actor];
-    let reply: Reply | RaftError | undefined;
+    let reply: Reply | Error | undefined;
     // This event waits for the end of a pause.
     this.#simulation.scheduler.after(0, KIND.operation, actor, () =>
       run(node, (given) => void (reply = given)),
@@ -333,7 +333,7 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
       () => reply !== undefined || process.node !== node,
     );
     reply ??= new RaftError("RAFT_STOPPED", `${process.name} has crashed`, { outcome });
-    if (isRaftError(reply)) throw reply;
+    if (reply instanceof Error) throw reply;
     return reply;
   }
 

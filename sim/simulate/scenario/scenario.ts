@@ -256,11 +256,13 @@ async function settle(simulation: Simulation): Promise<readonly number[]> {
     if (incarnation !== undefined) scheduler.resume(incarnation.actor);
     oscillator.drift(0);
   }
-  // A change of the members can remove a voter. It need not end, because a new member can be down.
+  // A change of the members can remove a voter. It need not end while a new member is down.
   const isSteady = (): boolean =>
     operator.openCalls.length === 0 &&
     ghost.openConfigurations.every((each) => nextConfiguration(each) === undefined);
-  await scheduler.run(scheduler.nowUs + AGREEMENT_WITHIN_US, isSteady);
+  const hasEnded = await scheduler.run(scheduler.nowUs + AGREEMENT_WITHIN_US, isSteady);
+  if (!hasEnded && processes.every(({ isUp }) => isUp))
+    simulation.safety.report("stuck", "all members run, but their change does not end", undefined);
   const slots = new Map(running.map(({ disk, slot }) => [ghost.viewOn(disk.durable)?.id, slot]));
   if (!ghost.openConfigurations.every((each) => isQuorum(each, (id) => slots.has(id)))) return [];
   const voters = ghost.configuration?.voters.flatMap(({ id }) => slots.get(id) ?? []) ?? [];

@@ -283,6 +283,18 @@ function checkWaiting({ processes, safety }: Simulation, waiting: readonly numbe
   }
 }
 
+/** Whether one of these nodes votes, has met no damage, and can catch up from the log of each other one. */
+function hasWholeCopy({ processes, safety }: Simulation, core: readonly number[]): boolean {
+  const { ghost, messages } = safety;
+  const compacted = Math.max(...processes.map(({ node }) => node?.state.log.compacted.index ?? 0));
+  const isWhole = ({ slot, node, disk, incarnation }: SimProcess): boolean =>
+    core.includes(slot) &&
+    incarnation?.hasReadRot === false &&
+    (node?.state.lastApplied ?? -1) >= compacted &&
+    ghost.configuration?.voters.some(({ id }) => id === ghost.viewOn(disk.durable)?.id) === true;
+  return messages.rotten.size <= 1 || processes.some(isWhole);
+}
+
 function heal(simulation: Simulation, core: readonly number[]): void {
   const { nemesis, network, clients, processes } = simulation;
   nemesis.freeze();
@@ -292,7 +304,7 @@ function heal(simulation: Simulation, core: readonly number[]): void {
   clients.healAll();
   network.addresses.correctEndpoints();
   // If no copy is whole, only an operator can help. A restart with a healed disk stands for that.
-  const needsRescue = simulation.safety.messages.rotten.size > 1;
+  const needsRescue = !hasWholeCopy(simulation, core);
   for (const process of processes) {
     const isRotten = needsRescue && process.incarnation?.hasReadRot === true;
     if (isRotten && simulation.excuses.allow("damagedCopies")) simulation.crash(process.slot);
