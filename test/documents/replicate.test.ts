@@ -1,25 +1,43 @@
-/** Runs the code of the guides about live updates, webhooks and releases. */
+/** Runs the code of the guides about `replicate`. */
 // @module-tag slow
 
-import { spawn } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
+import { join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
+import { promisify } from "node:util";
 import { transformSync } from "esbuild";
 import { expect, onTestFinished, test } from "vitest";
 import { temporaryFolder } from "../tools/cli/support.ts";
 
-function programOf(name: string): string {
+function blocksOf(name: string): string[] {
   const guide = readFileSync(`docs/guides/${name}.md`, "utf8");
-  return [...guide.matchAll(/^```ts\n([^]*?)^```/gm)].map(([, code]) => code).join("");
+  return [...guide.matchAll(/^```ts\n([^]*?)^```/gm)].map(([, code = ""]) => code);
+}
+
+const programOf = (name: string): string => blocksOf(name).join("");
+const withoutTypes = (program: string): string => transformSync(program, { loader: "ts" }).code;
+
+/** Returns a new folder in the package, whose files can import it by name. */
+async function projectFolder(): Promise<string> {
+  const folder = await mkdtemp(resolve("dist", "documents-"));
+  onTestFinished(() => rm(folder, { recursive: true }));
+  return folder;
+}
+
+async function outputIn(cwd: string, program: string): Promise<string> {
+  await writeFile(join(cwd, "main.js"), withoutTypes(program));
+  return (await promisify(execFile)(process.execPath, ["main.js"], { cwd })).stdout;
 }
 
 const live = programOf("replicate-live").replace("120_000", "300");
 
 function run(data: string, program: string) {
-  const { code } = transformSync(program, { loader: "ts" });
+  const code = withoutTypes(program);
   const env = { ...process.env, QUORATE_DATA: data };
   const child = spawn(process.execPath, ["--input-type=module", "--eval", code], { env });
   onTestFinished(() => void child.kill("SIGKILL"));
@@ -69,4 +87,35 @@ test("the programs of the guide about releases print what their comments say", a
   // Version 1 has sold for one euro.
   const [cents, total] = [...program.matchAll(/\/\/ (\d+)$/gm)].map(([, number]) => Number(number));
   expect(output).toBe(`${Number(cents) + 100}\n${total}\n`);
+});
+
+test.each([
+  ["replicate", 0],
+  ["a class", 1],
+  ["the store", 3],
+])("the counter with %s prints 5, and then 10", async (_, block) => {
+  const [blocks, folder] = [blocksOf("choose"), await projectFolder()];
+  await writeFile(join(folder, "tables.js"), withoutTypes(blocks[2] ?? ""));
+
+  const first = await outputIn(folder, blocks[block] ?? "");
+
+  expect([first, await outputIn(folder, blocks[block] ?? "")]).toEqual(["5\n", "10\n"]);
+});
+
+test("several groups share a port and a database, and continue after a restart", async () => {
+  const [program, folder] = [programOf("several-groups"), await projectFolder()];
+
+  const first = await outputIn(folder, program);
+
+  expect([first, await outputIn(folder, program)]).toEqual(["1 2 3\n", "2 4 6\n"]);
+});
+
+test("the loop of the guide gives the leadership to the preferred member", async () => {
+  const program = programOf("preferred-leader").replace("setInterval(1000", "setInterval(50");
+
+  expect(await outputIn(await projectFolder(), program)).toBe("n3 leads\n");
+});
+
+test("a learner joins a fixed list, and reads its own state", async () => {
+  expect(await outputIn(await projectFolder(), programOf("learners"))).toBe("office\n5\n");
 });

@@ -32,7 +32,7 @@ export type ScheduleOptions<Data = PlainValue> = ScheduleTimes &
 interface ScheduleTimes extends CallOptions {
   /**
    * A cron expression with five fields: minute, hour, day of month, month and day of week. For example, `"30 2 * * MON-FRI"` occurs at 2:30
-   * from Monday to Friday. An optional sixth field at the start gives the seconds. See docs/guides/cron-expressions.md for `@daily`, `L`, `#` and `?`.
+   * from Monday to Friday. An optional sixth field at the start gives the seconds. See docs/guides/cron.md for `@daily`, `L`, `#` and `?`.
    * If neither day field begins with `*` or `?`, a day needs to match only one of the two fields.
    */
   readonly cron?: string | undefined;
