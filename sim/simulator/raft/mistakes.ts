@@ -24,7 +24,7 @@ import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Action } from "../schedule/action.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
-import { withTurns } from "../schedule/limits.ts";
+import { withSmallLimits, withTurns } from "../schedule/limits.ts";
 import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { slowDown } from "./definitions.ts";
@@ -75,8 +75,9 @@ export function generateForMistakes(seed: number, options: GenerateOptions): Sch
       ]),
     ]);
   }
+  const small = withSmallLimits(drawn, "gentle");
   return {
-    ...(seed % 2 === 0 ? withTurns(drawn) : drawn),
+    ...(small.limits?.longHoldMs === undefined ? small : withTurns(small)),
     profile: "mistakes",
     raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },
     snapshot: refuses || rng.chance(700_000) ? { keepEntries: 50 } : drawn.snapshot,
@@ -117,7 +118,8 @@ export class MistakesApplication implements Application<DirectCall> {
     for (const { atMs, slot, code } of deploymentsOf(schedule))
       after(atMs, () => this.#replicas.deploy(slot, code));
     // This also checks that no snapshot waits for its turn longer than it may.
-    const withinMs = SAVED_WITHIN_MS + (schedule.limits?.turnWaitMs ?? 0);
+    const { longHoldMs, turnWaitMs = 0 } = schedule.limits ?? {};
+    const withinMs = SAVED_WITHIN_MS + (longHoldMs === undefined ? 0 : turnWaitMs);
     const watch = (slot: number): void => {
       const node = nodeAt(slot);
       const { outcome, index = 0, members = [] } = node?.status().verification ?? {};

@@ -121,6 +121,7 @@ const GENTLE = {
   pieceBytes: [150, 600],
   batchedCalls: [2, 3],
   writeBatchBytes: [20, 60],
+  batchResultsLength: [0, 40, 400],
   stagedBytes: [1, 300],
   enqueuedBytes: [1, 100],
   rangeBytes: [1, 40],
@@ -236,10 +237,9 @@ export function withSmallLimits(schedule: Schedule, kind?: "gentle"): Schedule {
   return { ...schedule, snapshot, limits };
 }
 
-/** Lets the members of `replicate` take turns with their snapshots, in two of three seeds. */
+/** Shrinks all limits of long snapshots, so that the members of `replicate` take turns with short ones. */
 export function withTurns(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate turns");
-  if (rng.chance(333_333)) return schedule;
   const drawn = Object.entries(TURNS).map(([name, all]) => [name, rng.pick<number>(all)] as const);
   return { ...schedule, limits: { ...schedule.limits, ...Object.fromEntries(drawn) } };
 }
