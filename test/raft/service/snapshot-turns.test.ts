@@ -4,7 +4,7 @@
 import { expect, test } from "vitest";
 import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
 import type { Machine } from "../../../src/raft/json/machine.ts";
-import { BOUNDS, type Bounds } from "../../../src/raft/util/bounds.ts";
+import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { LOW } from "../../support/disks.ts";
 import { membersWith } from "./members.ts";
 
@@ -24,7 +24,7 @@ const v1 = {
   },
 };
 
-async function started({ size = 3, rows = LONG, bounds = {} as Partial<Bounds> } = {}) {
+async function started({ size = 3, rows = LONG, bounds = {} } = {}) {
   const machines = new Map<number, Machine>();
   const members = await membersWith(
     {
@@ -218,8 +218,7 @@ test("rule 149: a leader does not hand over while a switch is open", async () =>
 test("rule 149: a leader does not hand over while a follower is in doubt", async () => {
   const { seen, deploy, lostTypes, untilSnapshots, handOvers } = await started();
   lostTypes.add("RepairRequest");
-  const add = () => JSON.parse("{") as unknown;
-  await deploy({ ...v1, commands: { ...v1.commands, add } }, 3);
+  await deploy({ ...v1, commands: { ...v1.commands, add: () => JSON.parse("{") as unknown } }, 3);
 
   await untilSnapshots(2);
 
