@@ -133,8 +133,21 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const member = this.#replicas.member(place, code, (machine) => {
       if (this.#program.features.has("slices")) slowDown(machine);
     });
-    const { state } = this.#replicas.machines.get(slot) as Machine;
-    return { ...member, observe: (index) => this.#counts.set(index, countOf(state.value)) };
+    const machine = this.#replicas.machines.get(slot) as Machine;
+    const restore = machine.restore.bind(machine);
+    machine.restore = (chunks) => restore(chunks).then(() => this.#checkView(machine, slot));
+    const observe = (index: number): void => {
+      this.#counts.set(index, countOf(machine.state.value));
+      if (index % 4 === 0) this.#checkView(machine, slot);
+    };
+    return { ...member, observe };
+  }
+
+  /** Reads get a copy of the root. It must follow each change, although few reads come before the next one. */
+  #checkView(machine: Machine, slot: number): void {
+    const seen = machine.answerTo(countOf) as number;
+    if (seen !== countOf(machine.state.value))
+      this.#report("fresh-reads", `a read on ${idOf(slot)} would get an old root`);
   }
 
   workload(world: WorkloadWorld<DirectCall>): Workload<DirectCall> {

@@ -16,6 +16,8 @@ import { machineFor } from "./features/tables/machine.ts";
 import { withDeliveries } from "./features/jobs/claim-checks.ts";
 import type { KeyOperation } from "./clients/operation.ts";
 import { steadyClocksOf } from "./checks/wall-clocks.ts";
+import { probeTables } from "./checks/table-probes.ts";
+import { Rng } from "../util/random.ts";
 import { checkWakeUps } from "./checks/wake-ups.ts";
 import { StoreWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
@@ -28,6 +30,9 @@ export const kvApplication: Application<KeyOperation> = {
     const isFounding = scheduler.nowUs === 0 && slot < (schedule.founders ?? schedule.nodes);
     const isUpgraded = schedule.upgrades === true && !isFounding;
     const tables = store === undefined ? memoryTables() : durableTables(store, clock, limits);
+    // Probes also fill the cache, so half of the seeds have none.
+    if (store && report && schedule.seed % 2 === 0)
+      probeTables(tables, new Rng(schedule.seed, `probes ${slot} ${scheduler.nowUs}`), report);
     const { machines = [], runCommands } = ledgerOptions(
       slot,
       clock,

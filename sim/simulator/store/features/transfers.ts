@@ -87,12 +87,13 @@ async function addUp({ clock, rng }: Process, tx: TransactionClient): Promise<nu
   return total;
 }
 
-/** Deletes an account that becomes empty, so that conditions also concern missing keys. */
+/** Moves one unit or all that an account has. Deletes an account that becomes empty, so that conditions also concern missing keys. */
 async function move({ rng, note }: Process, tx: TransactionClient): Promise<void> {
   const [from = "", to = ""] = rng.shuffled(ACCOUNTS);
+  const amount = rng.chance(500_000) ? 1 : Number((await tx.get(from)) ?? 1);
   for (const [key, by] of [
-    [from, -1],
-    [to, 1],
+    [from, -amount],
+    [to, amount],
   ] as const) {
     const balance = Number((await tx.get(key)) ?? 0) + by;
     if (balance === 0) tx.delete(key);
