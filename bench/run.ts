@@ -49,6 +49,12 @@ const WARM_UP: Readonly<Record<Job["operation"], { many: number; few: number }>>
 /** The share of these operations that a compiled system gets. */
 const NATIVE_SHARE = 0.1;
 
+/**
+ * After these operations, every system gets further load in steps of `stepMs`, until a step is at most `gain` times as fast as the best
+ * earlier one. `--warm-up` multiplies `maxSteps`.
+ */
+const STEADY = { stepMs: 1000, gain: 1.03, maxSteps: 8 };
+
 export class Run {
   readonly plan: Plan;
   readonly progress: Progress;
@@ -120,15 +126,29 @@ export class Run {
 
   /** Warms up the systems for a load, measures it in turns, and records its rate, its latency and its resources. */
   async measureLoad(systems: readonly System[], workload: Workload): Promise<void> {
-    for (const system of systems) await this.#warmUpFor(system, workload.job);
+    // A busy service would need minutes for the operations of a warm-up.
+    for (const system of systems)
+      await this.#warmUpFor(system, { ...workload.job, turnMs: undefined });
     this.progress.step(`${workload.what}, ${loadText(workload.load)}`);
     await this.inTurns(systems, this.plan.rounds, async (system) => {
       this.#recordLoad(system, workload, await this.measure(system, workload.job));
     });
   }
 
-  /** Sends a number of operations of a job, without recording figures. */
+  /** Sends a number of operations of a job, and then more of them until the rate no longer rises. Records no figures. */
   async warmUp(system: System, job: Partial<Job>, count: number): Promise<void> {
+    await this.send(system, job, count);
+    const limits = { warmUpMs: 0, measureMs: STEADY.stepMs, operations: Number.MAX_SAFE_INTEGER };
+    for (let step = 1, best = 0; step <= STEADY.maxSteps * this.plan.warmUpFactor; step += 1) {
+      const measured = await system.measure({ ...JOB, ...job, ...limits });
+      this.recordFailures(system, measured);
+      if (measured.perSecond <= STEADY.gain * best) return;
+      best = measured.perSecond;
+    }
+  }
+
+  /** The first part of `warmUp`, for loads whose figures depend on the number of earlier operations. */
+  async send(system: System, job: Partial<Job>, count: number): Promise<void> {
     const { operation, concurrency } = { ...JOB, ...job };
     this.progress.step(`warming up ${system.name} (${operation}, ${concurrency} at a time)`);
     const share = this.plan.warmUpFactor * (system.isNative === true ? NATIVE_SHARE : 1);
@@ -151,9 +171,9 @@ export class Run {
   }
 
   async #warmUpOnce(system: System, job: Partial<Job>): Promise<void> {
-    const { operation, concurrency, atFollower = false } = { ...JOB, ...job };
+    const { operation, concurrency, atFollower = false, thenReads = false } = { ...JOB, ...job };
     const clients = concurrency < FEW_CLIENTS ? "few" : "many";
-    const kind = [operation, clients, atFollower].join();
+    const kind = [operation, clients, atFollower, thenReads].join();
     const kinds = this.#warm.get(system) ?? new Set();
     if (kinds.has(kind)) return;
     this.#warm.set(system, kinds.add(kind));

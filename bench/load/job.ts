@@ -23,6 +23,10 @@ export interface Job {
   readonly byLockService?: boolean;
   /** Whether an embedded load runs in a follower. Default: in the leader. */
   readonly atFollower?: boolean;
+  /** Whether a command of `replicate` is followed by a local read. */
+  readonly thenReads?: boolean;
+  /** If set, each turn of the event loop takes this many milliseconds on all members of `replicate`. */
+  readonly turnMs?: number | undefined;
   /** Whether each of three services runs this load. */
   readonly atAll?: boolean;
   /** Whether the keys are those of the machine `counter`, and a query reads them. Other systems ignore it. */
@@ -51,10 +55,9 @@ export interface Job {
   readonly operations?: number;
 }
 
-/** Asks a member to collect its garbage. */
-export interface ProbeJob {
-  readonly probe: "collect";
-}
+/** Asks a member to collect its garbage, or to block each turn of its event loop until the next such job. */
+export type ProbeJob =
+  { readonly probe: "collect" } | { readonly probe: "block"; readonly turnMs: number };
 
 /** Maximum value of `measureMs`, for jobs that end after a number of operations. */
 export const UNLIMITED_MS: number = 2 ** 31 - 1;

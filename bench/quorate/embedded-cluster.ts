@@ -128,6 +128,12 @@ export class EmbeddedSystem implements Replicated {
 
   async measure(job: Job): Promise<Measured> {
     const members = [...this.#members.values()];
+    if (job.turnMs !== undefined) {
+      const block = (turnMs: number) =>
+        Promise.all(members.map((member) => member.run({ probe: "block", turnMs })));
+      await block(job.turnMs);
+      return this.measure({ ...job, turnMs: undefined }).finally(() => block(0));
+    }
     const leader = await this.#leader();
     const follower = members.find((member) => member !== leader);
     const pids = members.map(({ pid }) => pid);

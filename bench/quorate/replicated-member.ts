@@ -11,6 +11,8 @@ import { messageOf } from "../../src/raft/errors.ts";
 import type { Replicated, Storage, Transport } from "../../src/raft/index.ts";
 import type { AnyCommands } from "../../src/raft/json/definition.ts";
 import { orReject } from "../../src/raft/util/promises.ts";
+import { blockTurns } from "../load/busy-loop.ts";
+import type { Job, LoadResult, ProbeJob } from "../load/job.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { settle, type Target } from "../load/target.ts";
 import { importFrom } from "./build.ts";
@@ -39,6 +41,7 @@ interface Transfer {
 }
 
 const ACCOUNTS = 1000;
+const LOCAL = { consistency: "local" } as const;
 
 const [subjectName = "", options = ""] = process.argv.slice(2);
 const { build, id, members, folder } = JSON.parse(options) as MemberOptions;
@@ -108,24 +111,29 @@ async function serve({ machine, workload, storage, transport }: Subject): Promis
   });
   const { propose, read, version } = replica;
   const random = new Rng(1, id);
+  let thenReads = false;
   const put: Target["put"] = (token, _key, _value, outcome) => {
     const client = { propose, read, version, random, sleep, client: token };
-    settle(
-      orReject(() => Promise.resolve(workload(client))),
-      token,
-      outcome,
-    );
+    const call = orReject(() => Promise.resolve(workload(client)));
+    settle(thenReads ? call.then(() => read(totalOf, LOCAL)) : call, token, outcome);
   };
   const target: Target = {
-    prepare: () => replica.ready(),
+    prepare(job) {
+      thenReads = job.thenReads === true;
+      return replica.ready();
+    },
     put,
-    get: (token, _key, outcome) => settle(read(), token, outcome),
+    get: (token, _key, outcome) => settle(read(totalOf), token, outcome),
+  };
+  let unblock: (() => void) | undefined;
+  const run = async (job: Job | (ProbeJob & { probe: "block" })): Promise<LoadResult> => {
+    if (!("probe" in job)) return runLoad(target, job);
+    unblock?.();
+    unblock = job.turnMs > 0 ? await blockTurns(job.turnMs) : undefined;
+    return { count: 0, elapsedMs: 0, latency: [], failed: 0 };
   };
   replica.node.on("role", ({ role }) => tellParent({ type: "role", role }));
-  serveJobs(
-    (job) => runLoad(target, job),
-    () => process.exit(0),
-  );
+  serveJobs(run, () => process.exit(0));
   tellParent({ type: "ready" });
 }
 
@@ -141,6 +149,11 @@ async function replicate(given: object): Promise<Calls> {
     throw new Error("the other build has no named commands, so it runs only one plain function");
   const replica = await start({ ...rest, apply });
   return { ...replica, propose: (_, input) => replica.propose(input) };
+}
+
+/** The query of the counter. */
+function totalOf(state: { total?: number }): number | undefined {
+  return state.total;
 }
 
 function accountOf(number: number): string {

@@ -24,7 +24,8 @@ export const TITLES: Readonly<Record<Section, string>> = {
   "single-jobs": "One job at a time, from enqueue to its handler, in each of several new clusters",
   workflows: "Workflows with five steps, 1,000 at a time, and one member with sleeping workflows",
   "service-jobs": "Workflows with five steps and jobs, 1,000 at a time, in a service on a follower",
-  library: "Raft alone: three members of replicate, with the callers in the leader's process",
+  library:
+    "Raft alone: three members of replicate, by default with the callers in the leader's process",
   "service-reads":
     "One read at a time in a service on a follower, of 10,000 keys that it has read before",
   ycsb: "The mixes of YCSB in three services, with lease reads and 10,000 zipfian keys",

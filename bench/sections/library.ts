@@ -1,4 +1,4 @@
-/** Section `library`: a counter with `replicate` and with hashicorp/raft, and a bank. The callers are in the leader's process, as hashicorp/raft requires. */
+/** Section `library`: a counter with `replicate` and with hashicorp/raft, and a bank. Most callers are in the leader's process, as hashicorp/raft requires. */
 
 import { execFile } from "node:child_process";
 import { join } from "node:path";
@@ -8,7 +8,7 @@ import type { Clusters } from "../clusters.ts";
 import { PACKAGE_FOLDER, programPath } from "../files.ts";
 import { THIS_BUILD } from "../quorate/build.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
-import type { Run } from "../run.ts";
+import type { Run, Workload } from "../run.ts";
 import { variantOf, type System } from "../system.ts";
 
 /** Debian's packages, by the name in the report. */
@@ -17,6 +17,17 @@ const PACKAGES = {
   "raft-boltdb": "golang-github-hashicorp-raft-boltdb-dev",
   Go: "golang-go",
 };
+
+/** The loads of a service that has other work, or that reads. Only `replicate` has them. */
+export const IN_SERVICE: readonly Workload[] = [
+  inService("commands", 1, "callers in a busy service", { turnMs: 2 }),
+  inService("commands", 16, "callers in a busy service", { turnMs: 2 }),
+  inService("commands with a local read", 1, "callers on a follower", {
+    atFollower: true,
+    thenReads: true,
+  }),
+  inService("linearizable reads", 16, "readers", { operation: "get" }),
+];
 
 export async function measureLibrary(run: Run, clusters: Clusters): Promise<void> {
   const { machine, isBrief } = run.plan;
@@ -27,11 +38,14 @@ export async function measureLibrary(run: Run, clusters: Clusters): Promise<void
   if (machine !== undefined)
     return measureCalls(run, await clustersOf(machine), "calls of workload");
   if (isBrief) return measureCalls(run, await clustersOf("counter"), "Raft alone: commands");
-  const systems = [...(await hashicorpOf(clusters)), ...(await clustersOf("counter"))];
+  const hashicorp = await hashicorpOf(clusters);
+  const counters = await clustersOf("counter");
+  const systems = [...hashicorp, ...counters];
   if (clusters.compared.otherBuild === undefined)
     for (const each of await clustersOf("level"))
       systems.push(variantOf(each, "with levelStorage", {}));
   await measureCalls(run, systems, "commands");
+  for (const workload of IN_SERVICE) await run.measureLoad(counters, workload);
   await clusters.stop();
   // With the same unit, the latencies of both machines would count as one figure.
   await measureCalls(run, await clustersOf("bank"), "transfers", "bank customers");
@@ -47,6 +61,10 @@ async function measureCalls(
     const job = { concurrency: count, connections: 1 };
     await run.measureLoad(systems, { what, load: { count, unit }, job });
   }
+}
+
+function inService(what: string, count: number, unit: string, job: Workload["job"]): Workload {
+  return { what, load: { count, unit }, job: { ...job, concurrency: count, connections: 1 } };
 }
 
 async function hashicorpOf(clusters: Clusters): Promise<System[]> {

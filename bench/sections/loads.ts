@@ -78,7 +78,7 @@ export async function measureSingleJobs(run: Run, clusters: Clusters): Promise<v
   const job = { operation: "enqueue", concurrency: 1, connections: QUORATE_WORKERS } as const;
   for (let number = 1; number <= run.plan.rounds; number += 1) {
     const systems = await queues(clusters);
-    await Promise.all(systems.map((system) => run.warmUp(system, job, SINGLE_JOBS.warmUp)));
+    await Promise.all(systems.map((system) => run.send(system, job, SINGLE_JOBS.warmUp)));
     run.progress.step(`cluster ${number}`);
     await run.inTurns(systems, SINGLE_JOBS.turns, async (system) => {
       const latency = Histogram.of((await run.measure(system, { ...job, warmUpMs: 0 })).latency);

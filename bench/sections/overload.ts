@@ -17,7 +17,7 @@ export async function measureOverload(run: Run, clusters: Clusters): Promise<voi
   // The systems take no turns, because one that still works off its queue would slow down the other.
   for (const start of [() => clusters.quorate(), () => clusters.etcd()]) {
     for (const system of await start()) {
-      await run.warmUp(system, JOB, WARM_UP_WRITES);
+      await run.send(system, JOB, WARM_UP_WRITES);
       const capacity = (await run.measure(system, { ...JOB, measureMs })).perSecond;
       run.record(system, { what: "capacity in writes/s" }, capacity);
       for (const count of PERCENTS) {

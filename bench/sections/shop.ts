@@ -47,7 +47,7 @@ export async function measureShopCommands(run: Run, clusters: Clusters): Promise
   const { systems, load } = await sharedShops(run, clusters);
   const job = { shop: "command", concurrency: 64, warmUpMs: 0, measureMs: UNLIMITED_MS } as const;
   const operations = Math.min(COMMANDS, load.count);
-  for (const system of systems) await run.warmUp(system, job, WARM_UP.commands);
+  for (const system of systems) await run.send(system, job, WARM_UP.commands);
   for (const system of systems) await untilIdle(system);
   run.progress.step(`${operations} commands`);
   await run.inTurns(systems, Math.min(2, run.plan.rounds), async (system) => {
@@ -75,7 +75,7 @@ export async function measureShopMixed(run: Run, clusters: Clusters): Promise<vo
   let capacity = Infinity;
   for (const system of systems) {
     await system.addInstance();
-    await run.warmUp(system, { shop: "command", concurrency: 64 }, WARM_UP.commands);
+    await run.send(system, { shop: "command", concurrency: 64 }, WARM_UP.commands);
     const { perSecond } = await run.measure(system, { shop: "command", concurrency: 64 });
     capacity = Math.min(capacity, perSecond);
   }

@@ -40,13 +40,13 @@ test("clusters take turns in alternating order, and those of one build share a f
   await run.measureLoad(systems, { what: "writes", load: { count: 1, unit: "clients" }, job: {} });
 
   // Each system is warmed up first.
-  expect(jobs.map(({ count }) => count).join("")).toBe("123123321");
+  expect(jobs.map(({ count }) => count).join("")).toBe("111222333" + "123321");
   const { figures, failures } = run.measurements;
   expect(figures.map(({ system: name, clusters }) => `${name} ${clusters.join("|")}`)).toEqual([
     "quorate 1,1|3,3",
     "other build 2,2",
   ]);
-  expect(failures).toMatchObject([{ system: "other build", count: 3, message: "busy" }]);
+  expect(failures).toMatchObject([{ system: "other build", count: 5, message: "busy" }]);
 });
 
 test("a system is warmed up by a number of operations, once for each kind of load", async () => {
@@ -57,13 +57,30 @@ test("a system is warmed up by a number of operations, once for each kind of loa
   await run.measureLoad(systems, workload);
   await run.measureLoad(systems, workload);
 
-  const warmUps = jobs.filter(({ operations }) => operations !== undefined);
+  const warmUps = jobs.filter(({ operations = Infinity }) => operations < 1e9);
   expect(warmUps.map(({ operations, concurrency }) => `${operations} by ${concurrency}`)).toEqual([
     "300000 by 256",
     "3000 by 1",
     "30000 by 256",
     "300 by 1",
   ]);
+});
+
+test.each([
+  { rates: [100, 150, 200, 204, 300], steps: 4 },
+  { rates: Array.from({ length: 20 }, (_, step) => 2 ** step), steps: 8 },
+])("a warm-up goes on while the rate rises, here for $steps seconds", async ({ rates, steps }) => {
+  for (const name of ["quorate", "etcd"] as const) {
+    const { run, jobs, system } = setUp();
+    const rising: System = {
+      ...system(name),
+      measure: (job) => system(name, rates[jobs.length - 1]).measure(job),
+    };
+
+    await run.warmUp(rising, {}, 1000);
+
+    expect(sum(jobs.slice(1).map(({ measureMs }) => measureMs))).toBe(1000 * steps);
+  }
 });
 
 test("the measurements of the default run with etcd and Redis take less than 90 seconds", async () => {
