@@ -127,9 +127,11 @@ async function lock(folder: SharedFolder): Promise<() => void> {
 
 /** Connects to this member in memory, and to the others through its transport. So the client needs no network or credentials of its own. */
 function linkOf(node: RaftNode, transport: Transport, served: MachineWithClients): ClientLink {
+  // The client has gathered the calls of a loop iteration, and sends only from the next one. So its frames need not wait again.
+  const defer = (arrive: () => void): void => systemClock.soon(() => node.hurry(arrive));
   return {
     async connect(address, handler, signal) {
-      const own = new MemoryConnection(node.id, node.id, systemClock);
+      const own = new MemoryConnection(node.id, node.id, { defer });
       const { leaderHint, members, address: here } = node.status();
       const peer = [leaderHint, ...members].find((each) => each?.address === address);
       if (address !== here) return transport.relay(own, peer?.id ?? address, handler, signal);

@@ -427,12 +427,12 @@ export class MemoryConnection implements Connection {
   readonly caller: Caller;
   readonly other: MemoryConnection;
   bufferedBytes = 0;
-  readonly #clock: Clock;
+  readonly #clock: Pick<Clock, "defer">;
   #handler: ConnectionHandler | undefined;
   #closed: { readonly error: Error | undefined } | undefined;
 
   /** Creates one end of a connection. Also creates the `other` end, unless it is given. */
-  constructor(local: string, remote: string, clock: Clock, other?: MemoryConnection) {
+  constructor(local: string, remote: string, clock: Pick<Clock, "defer">, other?: MemoryConnection) {
     this.local = local;
     this.remote = remote;
     this.caller = { name: remote, role: "member" };
