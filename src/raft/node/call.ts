@@ -3,7 +3,7 @@
 import type { LogIndex } from "../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
-import { onAbort } from "../util/scope.ts";
+import { hasEnded, onAbort, reasonOf, type Scope } from "../util/scope.ts";
 import { abortSignal, oneOf, trueOrFalse, type Rules } from "../util/check-options.ts";
 import type { Consistency } from "./reads.ts";
 
@@ -52,7 +52,7 @@ interface IndexedValue<Value> {
   readonly value: Value;
 }
 
-/** The promise of one call. An `AbortSignal` can end it early. */
+/** The promise of one call. An `AbortSignal` or a `Scope` can end it early. */
 export class NodeCall<Value> implements CompletionHandler<Value> {
   readonly promise: Promise<IndexedValue<Value>>;
   /** Whether the signal had aborted before the call. Then the call must not start. */
@@ -64,15 +64,15 @@ export class NodeCall<Value> implements CompletionHandler<Value> {
   #reject: (error: RaftError) => void = () => undefined;
 
   /** `withdraw` is called when `signal` aborts. It tries to cancel the call, and returns true if the call certainly has no effect. */
-  constructor(signal: AbortSignal | undefined, withdraw: () => boolean) {
+  constructor(signal: AbortSignal | Scope | undefined, withdraw: () => boolean) {
     this.promise = new Promise((resolve, reject) => {
       this.#resolve = resolve;
       this.#reject = reject;
     });
-    this.isAborted = signal?.aborted === true;
+    this.isAborted = signal !== undefined && hasEnded(signal);
     if (signal === undefined) return;
     const abort = (outcome: "rejected" | "unknown"): void => {
-      const options = { outcome, cause: signal.reason as unknown };
+      const options = { outcome, cause: reasonOf(signal) };
       this.#abortError = new RaftError("RAFT_ABORTED", "the caller has given up", options);
       this.failed(0, this.#abortError);
       this.#cancelWait?.(this.#abortError);

@@ -17,9 +17,11 @@ import { codeOf, isRaftError, RaftError, rejection } from "../errors.ts";
 import { errorLine, MARK, resultFrom } from "../json/commands.ts";
 import type { Machine } from "../json/machine.ts";
 import { copyOf, fromText, toText } from "../json/values.ts";
+import { NodeCall } from "../node/call.ts";
 import type { RaftNode } from "../node/node.ts";
+import type { Consistency } from "../node/reads.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
-import { orReject, retry } from "../util/promises.ts";
+import { orReject } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";
 
@@ -67,21 +69,31 @@ export class MemberCalls {
     return result;
   };
 
-  readonly read = async (query: unknown, options: ReadOptions = {}): Promise<unknown> => {
-    checkOptions(options, readRules);
-    const { node, acknowledged, calls } = this;
-    const { timeoutMs = calls.settings.timeoutMs } = options;
-    const { consistency = calls.settings.consistency } = options;
-    return await this.retried({ signal: options.signal, timeoutMs }, async (signal) => {
-      if (consistency === "local" && node.state.lastApplied < acknowledged)
-        await node.waitForApplied(acknowledged, { signal });
-      return (await node.read(query, { signal, consistency })).answer;
+  readonly read = (query: unknown, options?: ReadOptions): Promise<unknown> =>
+    orReject(() => {
+      if (options !== undefined) checkOptions(options, readRules);
+      const { node, acknowledged } = this;
+      const { settings } = this.calls;
+      const { signal, timeoutMs = settings.timeoutMs } = options ?? {};
+      const { consistency = settings.consistency } = options ?? {};
+      return this.retried({ signal, timeoutMs }, (scope) => {
+        if (consistency !== "local" || node.state.lastApplied >= acknowledged)
+          return this.ask(query, consistency, scope);
+        const applied = node.waitForApplied(acknowledged, { signal: scope.signal });
+        return applied.then(() => this.ask(query, consistency, scope));
+      });
     });
-  };
+
+  /** Like `RaftNode.read`, but needs no `AbortSignal`, which would cost more than all the rest. */
+  ask(query: unknown, consistency: Consistency, scope: Scope): Promise<unknown> {
+    const call = new NodeCall(scope, () => true);
+    if (!call.isAborted) this.node.submitRead(query, call, 0, consistency);
+    return call.promise.then(({ value }) => value);
+  }
 
   readonly ready = async (options: CallOptions = {}): Promise<void> => {
     checkOptions(options, callRules);
-    await this.retried(options, (signal) => this.node.ready({ signal }));
+    await this.retried(options, ({ signal }) => this.node.ready({ signal }));
   };
 
   assertRunning(): void {
@@ -91,19 +103,26 @@ export class MemberCalls {
   /** Repeats a call of the member while it has no leader or no cluster. */
   async retried<Value>(
     { signal, timeoutMs }: CallOptions,
-    call: (signal: AbortSignal) => Promise<Value>,
+    call: (scope: Scope) => Promise<Value>,
   ): Promise<Value> {
     const { node } = this;
     const scope = new Scope(this.calls.settings.clock, signal);
     if (timeoutMs !== undefined) scope.endAfter(timeoutMs);
-    const onFailure = (error: unknown): Promise<void> => {
-      if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
-        return scope.sleep(RETRY_MS);
-      if (!scope.hasEnded || signal?.aborted === true) throw error;
-      const { waitingFor = "it may not have caught up with a leader" } = node.status();
-      throw rejection("RAFT_TIMEOUT", `${node.id} has waited for ${timeoutMs} ms: ${waitingFor}`);
-    };
-    return retry(() => call(scope.signal), onFailure).finally(() => scope.dispose());
+    try {
+      for (;;)
+        try {
+          return await call(scope);
+        } catch (error) {
+          if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
+            await scope.sleep(RETRY_MS);
+          else if (!scope.hasEnded || signal?.aborted === true) throw error;
+          else break;
+        }
+    } finally {
+      scope.dispose();
+    }
+    const { waitingFor = "it may not have caught up with a leader" } = node.status();
+    throw rejection("RAFT_TIMEOUT", `${node.id} has waited for ${timeoutMs} ms: ${waitingFor}`);
   }
 }
 
@@ -138,7 +157,7 @@ export class DefinitionCalls {
       return this.#whenReady(options, (rest) => this.propose(name, copy, rest));
     });
 
-  readonly read = async (select: unknown, options?: ReadOptions): Promise<unknown> => {
+  readonly read = (select: unknown, options?: ReadOptions): Promise<unknown> => {
     const { read } = this.#member;
     if (this.#knowsVersion || options?.consistency === "local") return read(select, options);
     return this.#whenReady(options, (rest) => read(select, rest));
@@ -222,7 +241,7 @@ export class DefinitionCalls {
   /** Rejects once a snapshot has the failed command. The error often ends the process, and corrected code must not meet that command again. */
   async #failure(line: string, { signal, timeoutMs = SAVE_MS }: CallOptions): Promise<unknown> {
     const { node, acknowledged, read } = this.#member;
-    const saved = async (limit: AbortSignal): Promise<void> => {
+    const saved = async ({ signal: limit }: Scope): Promise<void> => {
       const due = await read(() => this.#machine.snapshotThrough, { signal: limit, ...LOCAL });
       await node.waitForSnapshot(Math.min(acknowledged, due as LogIndex), limit);
     };
@@ -243,9 +262,8 @@ export class DefinitionCalls {
   }
 
   /** Runs a query that can wait for a change. By default, it has no time limit. */
-  async #poll(query: Select, options: CallOptions): Promise<unknown> {
-    const read = (signal: AbortSignal) => this.#member.node.read(query, { signal, ...LOCAL });
-    return (await this.#member.retried(options, read)).answer;
+  #poll(query: Select, options: CallOptions): Promise<unknown> {
+    return this.#member.retried(options, (scope) => this.#member.ask(query, "local", scope));
   }
 
   async *#values(select: Select, scope: Scope, given?: AbortSignal): AsyncGenerator<unknown, void> {

@@ -58,10 +58,9 @@ export class Scope {
     toReason = (reason: unknown): unknown => reason,
   ): this {
     if (parent === undefined) return this;
-    const isScope = parent instanceof Scope;
-    const end = (): void => this.end(toReason((isScope ? parent.signal : parent).reason));
-    if (isScope ? parent.hasEnded : parent.aborted) end();
-    else this.#detach.push(isScope ? parent.#onEnd(end) : onAbort(parent, end));
+    const end = (): void => this.end(toReason(reasonOf(parent)));
+    if (hasEnded(parent)) end();
+    else this.#detach.push(onAbort(parent, end));
     return this;
   }
 
@@ -92,7 +91,7 @@ export class Scope {
   race<Value>(promise: Promise<Value>): Promise<Value> {
     return new Promise((resolve, reject) => {
       const end = (): void => reject(this.signal.reason as Error);
-      const ignore = this.#onEnd(end);
+      const ignore = this.onEnd(end);
       void promise.then(resolve, reject).finally(ignore);
       if (this.#hasEnded) end();
     });
@@ -106,7 +105,7 @@ export class Scope {
   }
 
   /** Calls `callback` when the scope ends. The returned function removes the callback. */
-  #onEnd(callback: () => void): () => void {
+  onEnd(callback: () => void): () => void {
     const callbacks = (this.#callbacks ??= new Set());
     callbacks.add(callback);
     return () => void callbacks.delete(callback);
@@ -121,8 +120,17 @@ export async function pause(clock: Timers, delayMs: number, signal?: AbortSignal
   scope.dispose();
 }
 
-/** Calls `callback` when `signal` aborts. The returned function removes the callback, which must not throw. */
-export function onAbort(signal: AbortSignal, callback: () => void): () => void {
+export function hasEnded(signal: AbortSignal | Scope): boolean {
+  return signal instanceof Scope ? signal.hasEnded : signal.aborted;
+}
+
+export function reasonOf(signal: AbortSignal | Scope): unknown {
+  return (signal instanceof Scope ? signal.signal : signal).reason;
+}
+
+/** Calls `callback` when `signal` aborts or ends. The returned function removes the callback, which must not throw. */
+export function onAbort(signal: AbortSignal | Scope, callback: () => void): () => void {
+  if (signal instanceof Scope) return signal.onEnd(callback);
   const listeners = listenersOf.get(signal) ?? new AbortListeners(signal);
   listenersOf.set(signal, listeners);
   listeners.add(callback);
