@@ -55,6 +55,7 @@ export class MemberCalls {
   /** Log index of the last command of this process that has its result. */
   acknowledged: LogIndex = 0;
   readonly #client: RaftClient;
+  #askedFor: LogIndex = 0;
 
   constructor(node: RaftNode, calls: Calls) {
     this.node = node;
@@ -79,6 +80,7 @@ export class MemberCalls {
       return this.retried({ signal, timeoutMs }, (scope) => {
         if (consistency !== "local" || node.state.lastApplied >= acknowledged)
           return this.ask(query, consistency, scope);
+        this.#askForCommit(acknowledged);
         const applied = node.waitForApplied(acknowledged, { signal: scope.signal });
         return applied.then(() => this.ask(query, consistency, scope));
       });
@@ -89,6 +91,13 @@ export class MemberCalls {
     const call = new NodeCall(scope, () => true);
     if (!call.isAborted) this.node.submitRead(query, call, 0, consistency);
     return call.promise.then(({ value }) => value);
+  }
+
+  /** The leader would announce the commit only after `NEWS_DELAY_MS`. Its answer to a read brings it sooner, and a local read does not depend on it. */
+  #askForCommit(index: LogIndex): void {
+    if (index <= Math.max(this.#askedFor, this.node.state.commitIndex)) return;
+    this.#askedFor = index;
+    this.node.submitBarrier({ completed: () => undefined, failed: () => undefined }, 0);
   }
 
   readonly ready = async (options: CallOptions = {}): Promise<void> => {
