@@ -37,7 +37,7 @@ test("a second confirmation of the same exceptions has no effect", async () => {
   const machine = new Machine({ name: "test", initial: {}, commands });
   const apply = (index: number, payload: Buffer) =>
     machine.apply([{ index, term: 1, time: 0, payload }]);
-  await apply(1, machine.parse("fail", undefined));
+  await apply(1, Buffer.from(machine.parse("fail", undefined)));
   expect(machine.cause).toBeDefined();
   const decision = { type: "exceptions", after: 1, exceptions: machine.header.exceptions };
 

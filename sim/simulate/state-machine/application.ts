@@ -210,7 +210,7 @@ function payloadOf(machine: ExtendedMachine, command: Uint8Array | NamedCall): U
   // `replicate` waits here, and the simulated client retries.
   if (inner.header.version === 0 && inner.versions.size > 1)
     throw rejection("RAFT_NOT_LEADER", "this member does not know the version in force yet");
-  return inner.parse(command.name, command.input);
+  return Buffer.from(inner.parse(command.name, command.input));
 }
 
 function commandsOf({ golden }: Ghost): readonly AppliedCommand[] {

@@ -59,7 +59,7 @@ export class DefinitionChecks {
     machine.parse = (name, input) => {
       const payload = parse(name, input);
       if (machine.version === this.#release?.oldVersion)
-        this.#release.onParsed(name, input, payload.toString("utf8", 1));
+        this.#release.onParsed(name, input, payload.slice(1));
       return payload;
     };
     for (const version of machine.versions.values()) {

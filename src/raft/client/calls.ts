@@ -13,7 +13,7 @@ import { BOUNDS, type Bounds } from "../util/bounds.ts";
 import { Dispatcher } from "./dispatcher.ts";
 import { KnownCluster } from "./known-cluster.ts";
 import { ReadRequest, WriteRequest } from "./operation.ts";
-import type { OperationRequest, WriteConditions } from "./operation.ts";
+import type { AcceptInCall, OperationRequest, WriteConditions } from "./operation.ts";
 import { clientSettingsOf } from "./options.ts";
 import type { CallOptions, ClientSettings, ConnectOptions, ReadOptions } from "./options.ts";
 import { MAX_COMMAND_BYTES } from "../protocol/responses.ts";
@@ -80,15 +80,16 @@ export class Calls {
    * timeline differs from `conditions.timeline`.
    */
   propose<Value>(
-    command: Uint8Array,
-    accept: Accept<Value>,
+    command: Uint8Array | string,
+    accept: AcceptInCall<Value>,
     options: CallOptions = NO_OPTIONS,
     rules: Rules = callRules,
     conditions: WriteConditions = NO_CONDITIONS,
   ): Promise<Value> {
-    limitSize("command", command, MAX_COMMAND_BYTES);
+    const request = new WriteRequest(command, conditions);
+    limitSize("command", request, MAX_COMMAND_BYTES);
     if (options !== NO_OPTIONS) checkOptions(options, rules);
-    return this.#dispatcher.run(new WriteRequest(command, conditions), accept, options);
+    return this.#dispatcher.run(request, accept, options);
   }
 
   /** Sends a query, which must be plain data. A `confirmation` is for a linearizable read, and must be newer than the call. */

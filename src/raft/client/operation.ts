@@ -38,11 +38,11 @@ export type OperationRequest =
   | { readonly type: "members"; readonly query: Uint8Array; readonly repetition: Uint8Array };
 
 /** Joins the commands of several calls into one, and splits its result; see `write-batch.ts`. */
-export interface Batcher {
+export interface Batcher<Command = Uint8Array> {
   /**
    * Joins commands into one. A finished call's command is `undefined`. The other calls must still find their results at their positions.
    */
-  join(commands: readonly (Uint8Array | undefined)[]): Uint8Array;
+  join(commands: readonly (Command | undefined)[]): Uint8Array;
   resultAt(result: unknown, position: number, key: string | undefined): unknown;
 }
 
@@ -69,23 +69,27 @@ export interface WriteConditions {
    * Lets the command share a log entry with commands that have the same batcher and no equal `key`. Do not combine it with `timeline`,
    * `isUrgent`, `isVital` or `isWaiter`.
    */
-  readonly batcher?: Batcher | undefined;
+  readonly batcher?: Batcher<Uint8Array | string> | undefined;
   readonly key?: string | undefined;
 }
 
 export class WriteRequest {
   readonly type = "write";
-  readonly command: Uint8Array;
+  /** A text is sent as UTF-8. It is much cheaper to encode the texts of a batch together. */
+  readonly command: Uint8Array | string;
+  /** Size of the command in bytes. */
+  readonly length: number;
   readonly isUrgent: boolean;
   readonly isVital: boolean;
   readonly isWaiter: boolean;
   readonly weight: number;
-  readonly batcher: Batcher | undefined;
+  batcher: WriteConditions["batcher"];
   readonly key: string | undefined;
   readonly #timeline: string;
 
-  constructor(command: Uint8Array, conditions: WriteConditions) {
+  constructor(command: Uint8Array | string, conditions: WriteConditions) {
     this.command = command;
+    this.length = typeof command === "string" ? Buffer.byteLength(command) : command.length;
     this.isUrgent = conditions.isUrgent ?? false;
     this.isVital = conditions.isVital ?? false;
     this.isWaiter = conditions.isWaiter ?? false;
@@ -131,6 +135,15 @@ export function laneOf(request: OperationRequest): LaneName {
   return request.isWaiter ? "waiters" : "calls";
 }
 
+/** The limits of a call, for further work that its answer needs. */
+export type CallLimits = Pick<Operation, "deadline" | "signal">;
+
+export type AcceptInCall<Value> = (
+  index: LogIndex,
+  value: unknown,
+  call: CallLimits,
+) => Value | Promise<Value>;
+
 export class Operation implements Patience {
   readonly request: OperationRequest;
   /** Time of the call, in milliseconds of the clock. */
@@ -158,7 +171,8 @@ export class Operation implements Patience {
   waitingId: number | undefined = undefined;
   /** Explains why a change of the members has not ended yet. `undefined` if the last answer did not say so. */
   waitingFor: string | undefined = undefined;
-  readonly #accept: (index: LogIndex, value: unknown) => unknown;
+  signal: AbortSignal | undefined = undefined;
+  readonly #accept: AcceptInCall<unknown>;
   readonly #resolve: (result: never) => void;
   readonly #reject: (error: RaftError) => void;
   #onSettled: (() => void) | undefined = undefined;
@@ -174,7 +188,7 @@ export class Operation implements Patience {
     request: OperationRequest,
     startedAt: number,
     timeoutMs: number,
-    accept: (index: LogIndex, value: unknown) => unknown,
+    accept: AcceptInCall<unknown>,
     resolve: (result: never) => void,
     reject: (error: RaftError) => void,
   ) {
@@ -191,6 +205,7 @@ export class Operation implements Patience {
 
   /** Calls `callback` if `signal` aborts before the operation is settled. */
   watch(signal: AbortSignal, callback: () => void): void {
+    this.signal = signal;
     this.#onSettled = onAbort(signal, callback);
   }
 
@@ -224,10 +239,11 @@ export class Operation implements Patience {
   }
 
   /**
-   * Removes the write from its batch and its session, so that it can be sent as a new write. Only allowed if no attempt has taken effect.
+   * Removes the write from its batch and its session, so that it can be sent alone as a new write. Only allowed if no attempt has taken effect.
    */
   unbatch(): void {
     this.#finishInSession();
+    (this.request as WriteRequest).batcher = undefined;
     this.batch = undefined;
     this.session = undefined;
   }
@@ -264,7 +280,7 @@ export class Operation implements Patience {
   succeed(index: LogIndex, value: unknown): void {
     if (this.#settled) return;
     const own = this.batch === undefined ? value : this.batch.resultAt(value, this.#position);
-    this.#resolve(this.#accept(index, own) as never);
+    this.#resolve(this.#accept(index, own, this) as never);
     this.#settle();
   }
 

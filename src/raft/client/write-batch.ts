@@ -13,32 +13,31 @@ import { atLimit, type Bounds } from "../util/bounds.ts";
 export class Batch implements SharedCommand {
   /** The calls of this batch in queue order, including calls that have already ended. */
   readonly calls: readonly Operation[];
-  readonly #batcher: Batcher;
+  readonly #batcher: Batcher<Uint8Array | string>;
   #remaining: number;
 
   /**
    * Forms a batch from a new write and the writes behind it in the queue, if any of them fit. The batch ends at the first write that cannot
    * join, so that writes stay in order. It also ends at a repeated key, because each write of a key needs its own log index.
    */
-  static form(first: Operation, { batcher, key, command }: WriteRequest, bounds: Bounds): void {
+  static form(first: Operation, { batcher, key, length }: WriteRequest, bounds: Bounds): void {
     if (batcher === undefined || first.behind === undefined) return;
     const calls = [first];
     const keys = new Set([key]);
-    let bytes = command.length;
+    let bytes = length;
     let next: Operation | undefined = first.behind;
     for (let seen = 1; next !== undefined; seen += 1) {
       if (atLimit("batchedCalls", seen >= bounds.batchedCalls)) break;
       const { request }: Operation = next;
       if (request.type === "write") {
-        bytes += request.command.length;
+        bytes += request.length;
         if (
           request.batcher !== batcher ||
           atLimit("writeBatchBytes", bytes > bounds.writeBatchBytes)
         )
           break;
         if (next.session !== undefined) break;
-        if (request.key !== undefined && keys.has(request.key)) break;
-        keys.add(request.key);
+        if (request.key !== undefined && keys.size === keys.add(request.key).size) break;
         calls.push(next);
       }
       next = next.behind;
@@ -48,7 +47,7 @@ export class Batch implements SharedCommand {
     for (const [position, call] of calls.entries()) call.join(batch, position);
   }
 
-  private constructor(calls: readonly Operation[], batcher: Batcher) {
+  private constructor(calls: readonly Operation[], batcher: Batcher<Uint8Array | string>) {
     this.calls = calls;
     this.#batcher = batcher;
     this.#remaining = calls.length;

@@ -54,10 +54,10 @@ export function isCommandName(name: unknown): name is string {
   return typeof name === "string" && /^[^\p{Cc}\p{Cs}]{1,128}$/u.test(name);
 }
 
-/** Encodes a command. Throws `RAFT_INVALID_COMMAND`. @internal */
-export function lineOf(name: string, input: unknown): string {
+/** Encodes a command. A name that `isKnown` was checked with its definition. Throws `RAFT_INVALID_COMMAND`. @internal */
+export function lineOf(name: string, input: unknown, isKnown = false): string {
   try {
-    if (isCommandName(name))
+    if (isKnown || isCommandName(name))
       return input === undefined ? name : `${name}\t${toText("input", input)}`;
     throw new TypeError(`a command begins with a name of ${NAME_RULE}, not with ${format(name)}`);
   } catch (cause) {

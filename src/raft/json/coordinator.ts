@@ -233,7 +233,7 @@ export class Coordinator implements Supervised, Announcer {
       if (due === undefined || due === null || due === false) return undefined;
       if (!Array.isArray(due))
         throw new TypeError(`it must return [name, input], not ${format(due)}`);
-      const bytes = machine.parse(due[0] as string, due[1]);
+      const bytes = Buffer.from(machine.parse(due[0] as string, due[1]));
       if (bytes.length <= MAX_VALUE_BYTES) return bytes;
       throw new RangeError(`its command has more than ${MAX_VALUE_BYTES} bytes`);
     } catch (error) {

@@ -146,7 +146,7 @@ export class Machine {
    * Returns the payload of a call, with the output of its schema. Throws `RAFT_INVALID_COMMAND`, or `RAFT_OTHER_RELEASE` if no version from
    * the present one on has this name. Only the log can tell whether a later version is in force.
    */
-  parse(name: string, input: unknown): Buffer {
+  parse(name: string, input: unknown): string {
     let command = this.definition.commands.get(name);
     if (command === undefined)
       for (const [at, { commands }] of this.versions)
@@ -158,9 +158,9 @@ export class Machine {
       if (isRaftError(cause, "RAFT_INVALID_COMMAND")) throw cause;
       throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
     }
-    const line = lineOf(name, command && output);
+    const line = lineOf(name, command && output, command !== undefined);
     if (command === undefined) throw rejection("RAFT_OTHER_RELEASE", this.#lacks(name));
-    return Buffer.from(MARK.parsed + line);
+    return MARK.parsed + line;
   }
 
   /** Implements `Extension.prepareCommand`. Throws like `parse`. */
@@ -169,7 +169,7 @@ export class Machine {
     const text = textOf(payload);
     const command = text.startsWith(MARK.raw) ? commandFrom(text.slice(1), "new") : undefined;
     if (command === undefined) throw rejection("RAFT_INVALID_COMMAND", NOT_JSON);
-    return this.parse(command.name, command.input);
+    return Buffer.from(this.parse(command.name, command.input));
   }
 
   /** Appends one encoded result for each entry to `results`, and returns them. */

@@ -325,7 +325,7 @@ export function encodeQuery(query: unknown): Uint8Array {
 }
 
 /** Throws `RAFT_TOO_LARGE`. */
-export function limitSize(what: string, { length }: Uint8Array, max: number): void {
+export function limitSize(what: string, { length }: { length: number }, max: number): void {
   if (length <= max) return;
   throw rejection("RAFT_TOO_LARGE", `the ${what} has ${length} bytes; the maximum is ${max}`);
 }

@@ -10,7 +10,7 @@ import {
 } from "../util/check-options.ts";
 import type { Calls } from "../client/calls.ts";
 import { RaftClient } from "../client/client.ts";
-import type { Batcher, WriteConditions } from "../client/operation.ts";
+import type { Batcher, CallLimits, WriteConditions } from "../client/operation.ts";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { LogIndex } from "../core/types.ts";
 import { codeOf, isRaftError, RaftError, rejection } from "../errors.ts";
@@ -28,7 +28,6 @@ import { Scope } from "../util/scope.ts";
 type Select = (state: unknown, info: unknown) => unknown;
 
 const LOCAL = { consistency: "local" } as const;
-const GIVEN_UP = Buffer.from(MARK.parsed);
 
 /** Time in milliseconds between two attempts of a read while there is no leader. */
 const RETRY_MS = 20;
@@ -159,8 +158,10 @@ export class DefinitionCalls {
   readonly propose = (name: string, input?: unknown, options?: CallOptions): Promise<unknown> =>
     orReject(() => {
       this.#member.assertRunning();
-      if (this.#knowsVersion)
-        return this.#send(this.#machine.parse(name, input), options, this.#batched);
+      if (this.#knowsVersion) {
+        const command = this.#machine.parse(name, input);
+        return this.#member.calls.propose(command, this.#accept, options, callRules, this.#batched);
+      }
       if (options !== undefined) checkOptions(options, callRules);
       const copy = captured(input);
       return this.#whenReady(options, (rest) => this.propose(name, copy, rest));
@@ -211,40 +212,28 @@ export class DefinitionCalls {
   }
 
   async #whenReady(options: CallOptions | undefined, call: (rest: CallOptions) => unknown) {
-    const startedAt = this.#now;
     const { signal, timeoutMs = this.#member.calls.settings.timeoutMs } = options ?? {};
+    const deadline = this.#now + timeoutMs;
     await this.ready({ signal, timeoutMs });
-    return call(this.#restOf(options, startedAt));
+    return call({ ...options, ...this.#restOf({ signal, deadline }) });
   }
 
-  /** Returns the options of a call, with the time that it has left. */
-  #restOf(options: CallOptions | undefined, startedAt: number): CallOptions {
-    const { signal, timeoutMs = this.#member.calls.settings.timeoutMs } = options ?? {};
-    const leftMs = Math.max(1, Math.ceil(timeoutMs - (this.#now - startedAt)));
-    return { ...options, signal, timeoutMs: leftMs };
+  /** Returns the signal of a call, and the time that it has left. */
+  #restOf({ signal, deadline }: CallLimits): CallOptions {
+    return { signal, timeoutMs: Math.max(1, Math.ceil(deadline - this.#now)) };
   }
 
-  #send(bytes: Uint8Array, options?: CallOptions, conditions?: WriteConditions): Promise<unknown> {
-    const startedAt = this.#now;
-    return this.#member.calls.propose(bytes, this.#accept, options, callRules, conditions).then(
-      (line) =>
-        line.startsWith(MARK.kept)
-          ? this.#keptResult(Number(line.slice(1)), this.#restOf(options, startedAt))
-          : line.startsWith(FAILED)
-            ? this.#failure(line, this.#restOf(options, startedAt))
-            : resultFrom(line),
-      (error: RaftError) => {
-        // A full disk refuses a whole batch, although it may have room for this command.
-        if (!conditions || error.outcome !== "rejected" || error.code !== "RAFT_NO_SPACE")
-          throw error;
-        return this.#send(bytes, this.#restOf(options, startedAt));
-      },
-    );
-  }
-
-  readonly #accept = (index: LogIndex, result: unknown): string => {
+  readonly #accept = (index: LogIndex, result: unknown, call: CallLimits): unknown => {
     this.#member.acknowledged = Math.max(this.#member.acknowledged, index);
-    return Array.isArray(result) ? (result[0] as string) : textOf(result);
+    const line = Array.isArray(result) ? (result[0] as string) : textOf(result);
+    if (line.startsWith(MARK.kept))
+      return this.#keptResult(Number(line.slice(1)), this.#restOf(call));
+    if (line.startsWith(FAILED)) return this.#failure(line, this.#restOf(call));
+    try {
+      return resultFrom(line);
+    } catch (refusal) {
+      return Promise.reject(refusal as Error);
+    }
   };
 
   /** Rejects once a snapshot has the failed command. The error often ends the process, and corrected code must not meet that command again. */
@@ -307,11 +296,11 @@ export class DefinitionCalls {
 }
 
 /** Joins commands to the payload that `MARK.batch` describes. Each call gets its result in an array, which no single result is. */
-function batcherOf(sender: string): Batcher {
-  const head = Buffer.from(MARK.batch + sender);
+function batcherOf(sender: string): Batcher<string> {
   let last: { result?: unknown; lines: string[] } = { lines: [] };
   return {
-    join: (commands) => Buffer.concat([head, ...commands.map((each) => each ?? GIVEN_UP)]),
+    join: (commands) =>
+      Buffer.from(MARK.batch + sender + commands.map((each) => each ?? MARK.parsed).join("")),
     resultAt(result, position) {
       if (last.result !== result) last = { result, lines: textOf(result).split("\n") };
       return [last.lines[position]];

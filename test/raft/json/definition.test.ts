@@ -28,7 +28,7 @@ function member<State extends object>(initial: State, change: (state: State) => 
     keepLog: async () => undefined,
   });
   let index = 0;
-  const run = (payload: Uint8Array = machine.parse("change", undefined)) =>
+  const run = (payload: Uint8Array = Buffer.from(machine.parse("change", undefined))) =>
     (machine.apply([{ index: (index += 1), term: 1, time: 0, payload }]) as [string])[0];
   run(coordinator.decide({ term: 1, time: 0, formatVersion: 1 }, { all: [] } as never));
   return Object.assign(machine, {

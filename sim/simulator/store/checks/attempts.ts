@@ -82,7 +82,7 @@ export class ObservedCalls extends Calls {
   }
 
   override propose<Value>(...[command, ...rest]: Parameters<Calls["propose"]>): Promise<Value> {
-    const text = textOf(command);
+    const text = textOf(command as Uint8Array);
     const sending = this.#sendings.get(text) ?? { calls: 0, open: new Set() };
     this.#sendings.set(text, sending);
     sending.calls += 1;

@@ -40,9 +40,9 @@ export class AwkwardCalls extends ObservedCalls {
   override propose<Value>(
     ...[command, accept, ...rest]: Parameters<Calls["propose"]>
   ): Promise<Value> {
-    const noting: Accept<Value> = (index, value) => {
+    const noting = (...answer: Parameters<typeof accept>): Value => {
       this.onlyCluster();
-      return accept(index, value) as Value;
+      return accept(...answer) as Value;
     };
     const send = (): Promise<Value> => super.propose(command, noting, ...rest);
     if (!this.hasAwkwardWrites || !this.#rng.chance(250_000)) return send();
