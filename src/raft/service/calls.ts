@@ -139,8 +139,8 @@ export class DefinitionCalls {
   readonly #member: MemberCalls;
   readonly #machine: Machine;
   readonly #batched: WriteConditions;
-  /** The results for which their batch had no room, by the number of the command. This member has computed them, too. */
-  readonly #kept = new Map<number, { readonly line: string; readonly at: number }>();
+  /** The results for which their batch had no room, by their keys. This member has computed them, too. */
+  readonly #kept = new Map<string, { readonly line: string; readonly at: number }>();
   #wasReady = false;
   #watchesRestUntil = -Infinity;
 
@@ -149,9 +149,9 @@ export class DefinitionCalls {
     this.#machine = machine;
     const own = randomHex(member.calls.settings.random);
     this.#batched = { batcher: batcherOf(own) };
-    machine.keep = (sender, index, line) => {
+    machine.keep = (sender, key, line) => {
       for (const [old, { at }] of this.#kept) if (this.#now > at + KEEP_MS) this.#kept.delete(old);
-      if (sender === own) this.#kept.set(index, { line, at: this.#now });
+      if (sender === own) this.#kept.set(key, { line, at: this.#now });
     };
   }
 
@@ -225,16 +225,20 @@ export class DefinitionCalls {
 
   readonly #accept = (index: LogIndex, result: unknown, call: CallLimits): unknown => {
     this.#member.acknowledged = Math.max(this.#member.acknowledged, index);
-    const line = Array.isArray(result) ? (result[0] as string) : textOf(result);
-    if (line.startsWith(MARK.kept))
-      return this.#keptResult(Number(line.slice(1)), this.#restOf(call));
+    return this.#resultOf(Array.isArray(result) ? (result[0] as string) : textOf(result), call);
+  };
+
+  /** Never throws, because the client would take that for an invalid answer. */
+  #resultOf(line: string, call: CallLimits): unknown {
     if (line.startsWith(FAILED)) return this.#failure(line, this.#restOf(call));
+    if (line.startsWith(MARK.kept))
+      return this.#keptLine(line, this.#restOf(call)).then((own) => this.#resultOf(own, call));
     try {
       return resultFrom(line);
     } catch (refusal) {
       return Promise.reject(refusal as Error);
     }
-  };
+  }
 
   /** Rejects once a snapshot has the failed command. The error often ends the process, and corrected code must not meet that command again. */
   async #failure(line: string, { signal, timeoutMs = SAVE_MS }: CallOptions): Promise<unknown> {
@@ -249,14 +253,13 @@ export class DefinitionCalls {
     return resultFrom(line);
   }
 
-  async #keptResult(index: number, { signal, timeoutMs }: CallOptions): Promise<unknown> {
+  async #keptLine(key: string, { signal, timeoutMs }: CallOptions): Promise<string> {
     const line = await this.#member
-      .read(() => this.#kept.get(index)?.line, { signal, timeoutMs, ...LOCAL })
+      .read(() => this.#kept.get(key)?.line, { signal, timeoutMs, ...LOCAL })
       .catch(() => undefined);
-    this.#kept.delete(index);
-    if (typeof line === "string") return resultFrom(line);
-    const text = "the command was applied, but this member has not computed its large result";
-    throw new RaftError("RAFT_APPLY_FAILED", text, { outcome: "unknown" });
+    this.#kept.delete(key);
+    const text = "the command has run, but this member has not computed the leader's large result";
+    return typeof line === "string" ? line : errorLine("RAFT_APPLY_FAILED", "unknown", text);
   }
 
   /** Runs a query that can wait for a change. By default, it has no time limit. */
