@@ -2,11 +2,15 @@
 
 import { expect, test } from "vitest";
 import { z } from "zod";
+import type { CallOptions } from "../../../src/raft/client/options.ts";
 import { defineState, Refusal, type CommandInfo } from "../../../src/raft/index.ts";
+import { Disks, FULL } from "../../support/disks.ts";
+import { watch } from "../node/support/outcome.ts";
 import { membersOf } from "./members.ts";
 
 type Total = { total: number };
 const add = (state: Total, amount: number) => (state.total += amount);
+const LOCAL = { consistency: "local" } as const;
 const counter = {
   name: "counter",
   initial: { total: 0 },
@@ -82,6 +86,120 @@ test("a local read waits for the acknowledged commands of its own process", asyn
   network.healAll();
 
   expect(await settle(reading)).toEqual({ total: 5 });
+});
+
+test("a local read on a follower gets the commit of its own command without a timer", async () => {
+  const { at, propose, clock } = await membersOf(counter, counter, counter);
+  await propose(3, "add", 1);
+  const startedAt = clock.now();
+
+  const reading = at(3)
+    .propose("add", 4)
+    .then(() => at(3).read(undefined, LOCAL));
+
+  expect(await clock.settle(reading)).toEqual({ total: 5 });
+  expect(clock.now()).toBe(startedAt);
+});
+
+test("a local read succeeds although the leader does not answer its question for the commit", async () => {
+  const { at, settle, propose, lostTypes } = await membersOf(counter, counter, counter);
+  lostTypes.add("ReadIndex");
+  await propose(3, "add", 5);
+
+  expect(await settle(at(3).read(undefined, { ...LOCAL, timeoutMs: 10 }))).toEqual({ total: 5 });
+});
+
+test.each(["linearizable", "local"] as const)(
+  "each waiting %s read has its own time limit and its own signal",
+  async (consistency) => {
+    const { at, propose, network, clock } = await membersOf(counter, counter, counter);
+    network.cut("n1", "n3");
+    await propose(3, "add", 5);
+    const aborting = new AbortController();
+    const [long, short, aborted] = [{ timeoutMs: 80 }, { timeoutMs: 20 }, aborting].map(
+      ({ timeoutMs, signal }: CallOptions) =>
+        watch(at(3).read(undefined, { consistency, timeoutMs, signal })),
+    );
+
+    await clock.advance(19);
+    expect(short?.state).toBe("pending");
+    aborting.abort("enough");
+    await clock.advance(1);
+
+    const message = "n3 has waited for 20 ms: it may not have caught up with a leader";
+    expect(short?.value).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected", message });
+    expect(aborted?.value).toMatchObject({
+      code: "RAFT_ABORTED",
+      outcome: "rejected",
+      cause: "enough",
+    });
+    network.healAll();
+    await clock.advance(59);
+    expect(long).toEqual({ state: "done", value: { total: 5 } });
+  },
+);
+
+test("a read that has ended leaves no timer, and one that was aborted before does not run", async () => {
+  const { at, settle, clock } = await membersOf(counter);
+  const [{ timers }, seen] = [clock, [] as unknown[]];
+
+  await settle(at(1).read());
+  const reading = at(1).read((state) => seen.push(state), { signal: AbortSignal.abort() });
+
+  await expect(settle(reading)).rejects.toMatchObject({ code: "RAFT_ABORTED" });
+  await clock.settle();
+  expect([clock.timers, seen]).toEqual([timers, []]);
+});
+
+test("each command of a batch has its own time limit", async () => {
+  const { at, propose, lostTypes, clock } = await membersOf(counter, counter);
+  await propose(1, "add", 0);
+  lostTypes.add("AppendEntries");
+  const [long, short] = [5000, 20].map((timeoutMs) =>
+    watch(at(1).propose("add", 1, { timeoutMs })),
+  );
+
+  await clock.advance(21);
+  lostTypes.clear();
+
+  const message = "no answer from a leader within 20 ms";
+  expect(short?.value).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "unknown", message });
+  await clock.until(() => long?.state !== "pending");
+  expect(long?.value).toBe(1);
+});
+
+const lengths = { ...counter, commands: { length: (_: Total, text: string) => text.length } };
+
+test("a full disk takes the short commands of a batch, and later commands share an entry again", async () => {
+  const { at, settle, storageOf, clock } = await membersOf(lengths);
+  const send = (...sizes: number[]) =>
+    settle(Promise.allSettled(sizes.map((size) => at(1).propose("length", "x".repeat(size)))));
+  const disks = new Disks();
+  disks.storage(storageOf(1), "n1");
+  disks.set(FULL, "n1");
+  await clock.advance(200);
+
+  expect(await send(600, 2000, 700)).toMatchObject([
+    { value: 600 },
+    { reason: { code: "RAFT_NO_SPACE", outcome: "rejected" } },
+    { value: 700 },
+  ]);
+  const { lastApplied } = at(1).node.status();
+  await send(1, 2, 3);
+  expect(at(1).node.status().lastApplied).toBe(lastApplied + 1);
+});
+
+test("the limits of a command and of a batch count bytes, and not characters @slow", async () => {
+  const { at, settle } = await membersOf(lengths);
+  const sizes = [15_000, 15_000, 3_000_000];
+
+  const calls = sizes.map((size) => at(1).propose("length", "€".repeat(size)));
+
+  expect(await settle(Promise.allSettled(calls))).toMatchObject([
+    { value: 15_000 },
+    { value: 15_000 },
+    { reason: { code: "RAFT_TOO_LARGE", message: expect.stringContaining("has 9000010 bytes") } },
+  ]);
 });
 
 test("a watch yields the present value and each new one, and a slow consumer gets the last", async () => {

@@ -11,6 +11,7 @@ import { Tally } from "../../sim/simulate/machines.ts";
 import { threeMembers } from "../../store/embed/members.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
 
+const LOCAL = { consistency: "local" } as const;
 const QUIET = { logger: silentLogger, timeoutMs: PATIENCE_MS };
 
 async function start(options: ReplicateOptions, initial = { total: 0 }) {
@@ -250,4 +251,45 @@ test("commands beyond maxPending are rejected", async () => {
   const ends = await Promise.allSettled([1, 1, 1].map((add) => propose("add", add)));
 
   expect(ends).toMatchObject([{ value: 1 }, { value: 2 }, { reason: { code: "RAFT_OVERLOADED" } }]);
+});
+
+test("rule 65: the commands of a loop iteration share an entry, and wait for the event loop exactly once @slow", async () => {
+  const { node, propose } = await start({ storage: memoryStorage() });
+  await propose("add", 0);
+  const nextIteration = () => new Promise((resolve) => setImmediate(resolve));
+  const waits: number[] = [];
+
+  for (let round = 0; round < 21; round += 1) {
+    const { lastApplied } = node.status();
+    let [isDone, iterations] = [false, 0];
+    const commands = Promise.all([1, 1, 1].map((add) => propose("add", add)));
+    void commands.then(() => (isDone = true));
+    for (; !isDone as boolean; iterations += 1) await nextIteration();
+    if (node.status().lastApplied === lastApplied + 1) waits.push(iterations);
+  }
+
+  // A timer of the member can make a turn wait, and the member writes entries of its own.
+  expect(Math.min(...waits)).toBe(1);
+});
+
+test("a command can propose and read, and these calls run after its turn", async () => {
+  const later: Promise<unknown>[] = [];
+  await using list = await replicate({
+    ...QUIET,
+    name: "test",
+    storage: memoryStorage(),
+    initial: { items: [] as number[] },
+    commands: {
+      push({ items }, item: number): void {
+        if (item === 1) later.push(list.propose("push", 3), list.read(undefined, LOCAL));
+        items.push(item);
+      },
+    },
+  });
+
+  await Promise.all([list.propose("push", 1), list.propose("push", 2)]);
+
+  const [, seen] = await Promise.all(later);
+  expect((seen as { items: number[] }).items.slice(0, 2)).toEqual([1, 2]);
+  expect(await list.read()).toEqual({ items: [1, 2, 3] });
 });

@@ -619,6 +619,7 @@ test("rule 93: a leader that has not heard of a member's move keeps the new addr
   await change(cluster, { add: [{ id: "n4", address: "n4:1", learner: true }] });
 
   const leader = await leadBy("n1");
+  await cluster.clock.settle(leader.ready());
   await change(cluster, { add: [{ id: "n5", address: "n5:1", learner: true }] });
   await cluster.clock.settle(cluster.node("n5").ready());
   for (const node of [cluster.node("n5"), leader])
