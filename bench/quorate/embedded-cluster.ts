@@ -132,7 +132,9 @@ export class EmbeddedSystem implements Replicated {
       const block = (turnMs: number) =>
         Promise.all(members.map((member) => member.run({ probe: "block", turnMs })));
       await block(job.turnMs);
-      return this.measure({ ...job, turnMs: undefined }).finally(() => block(0));
+      const measured = await this.measure({ ...job, turnMs: undefined });
+      await block(0);
+      return measured;
     }
     const leader = await this.#leader();
     const follower = members.find((member) => member !== leader);

@@ -40,7 +40,7 @@ test("clusters take turns in alternating order, and those of one build share a f
   await run.measureLoad(systems, { what: "writes", load: { count: 1, unit: "clients" }, job: {} });
 
   // Each system is warmed up first.
-  expect(jobs.map(({ count }) => count).join("")).toBe("111222333" + "123321");
+  expect(jobs.map(({ count }) => count).join("")).toBe("111222333123321");
   const { figures, failures } = run.measurements;
   expect(figures.map(({ system: name, clusters }) => `${name} ${clusters.join("|")}`)).toEqual([
     "quorate 1,1|3,3",

@@ -37,7 +37,8 @@ export class Batch implements SharedCommand {
         )
           break;
         if (next.session !== undefined) break;
-        if (request.key !== undefined && keys.size === keys.add(request.key).size) break;
+        if (request.key !== undefined && keys.has(request.key)) break;
+        if (request.key !== undefined) keys.add(request.key);
         calls.push(next);
       }
       next = next.behind;

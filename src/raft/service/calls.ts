@@ -13,7 +13,7 @@ import { RaftClient } from "../client/client.ts";
 import type { Batcher, CallLimits, WriteConditions } from "../client/operation.ts";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { LogIndex } from "../core/types.ts";
-import { codeOf, isRaftError, RaftError, rejection } from "../errors.ts";
+import { codeOf, isRaftError, rejection, type RaftError } from "../errors.ts";
 import { errorLine, MARK, resultFrom } from "../json/commands.ts";
 import type { Machine } from "../json/machine.ts";
 import { copyOf, fromText, toText } from "../json/values.ts";
@@ -236,7 +236,7 @@ export class DefinitionCalls {
     try {
       return resultFrom(line);
     } catch (refusal) {
-      return Promise.reject(refusal as Error);
+      return Promise.reject(refusal);
     }
   }
 

@@ -75,7 +75,9 @@ test("rule 65: after a pause, a follower reads all waiting messages before it gi
 test("a member that stops after a message has arrived takes no further turn", async () => {
   const { wire, follower, heartbeat, deliver } = await started();
 
-  await Promise.all([deliver(follower, heartbeat), void follower.stop()]);
+  const delivered = deliver(follower, heartbeat);
+  void follower.stop();
+  await delivered;
 
   expect(wire.sent).toEqual([]);
 });

@@ -10,6 +10,7 @@ import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { Tally } from "../../sim/simulate/machines.ts";
 import { threeMembers } from "../../store/embed/members.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { watch } from "../node/support/outcome.ts";
 
 const LOCAL = { consistency: "local" } as const;
 const QUIET = { logger: silentLogger, timeoutMs: PATIENCE_MS };
@@ -261,10 +262,9 @@ test("rule 65: the commands of a loop iteration share an entry, and wait for the
 
   for (let round = 0; round < 21; round += 1) {
     const { lastApplied } = node.status();
-    let [isDone, iterations] = [false, 0];
-    const commands = Promise.all([1, 1, 1].map((add) => propose("add", add)));
-    void commands.then(() => (isDone = true));
-    for (; !isDone as boolean; iterations += 1) await nextIteration();
+    const commands = watch(Promise.all([1, 1, 1].map((add) => propose("add", add))));
+    let iterations = 0;
+    for (; commands.state === "pending"; iterations += 1) await nextIteration();
     if (node.status().lastApplied === lastApplied + 1) waits.push(iterations);
   }
 
