@@ -139,6 +139,8 @@ test("without a majority, the call must name a member, and that can be done on t
       code: "RAFT_INVALID_OPTION",
     });
   await cluster.clock.settle(cluster.node("n2").repair({ from: ["n1"] }));
+  // A leader hands over while it is repaired, and that would end a check.
+  await cluster.clock.settle();
   expect(resultsOf(await ledgers.verify())).toEqual({ ...ALL_EQUAL, n3: "differs" });
 });
 
