@@ -19,7 +19,7 @@ const PACKAGES = {
 };
 
 /** The loads of a service that has other work, or that reads. Only `replicate` has them. */
-export const IN_SERVICE: readonly Workload[] = [
+const IN_SERVICE: readonly Workload[] = [
   inService("commands", 1, "callers in a busy service", { turnMs: 2 }),
   inService("commands", 16, "callers in a busy service", { turnMs: 2 }),
   inService("commands with a local read", 1, "callers on a follower", {

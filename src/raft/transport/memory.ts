@@ -432,7 +432,12 @@ export class MemoryConnection implements Connection {
   #closed: { readonly error: Error | undefined } | undefined;
 
   /** Creates one end of a connection. Also creates the `other` end, unless it is given. */
-  constructor(local: string, remote: string, clock: Pick<Clock, "defer">, other?: MemoryConnection) {
+  constructor(
+    local: string,
+    remote: string,
+    clock: Pick<Clock, "defer">,
+    other?: MemoryConnection,
+  ) {
     this.local = local;
     this.remote = remote;
     this.caller = { name: remote, role: "member" };

@@ -257,14 +257,14 @@ test("commands beyond maxPending are rejected", async () => {
 test("rule 65: the commands of a loop iteration share an entry, and wait for the event loop exactly once @slow", async () => {
   const { node, propose } = await start({ storage: memoryStorage() });
   await propose("add", 0);
-  const nextIteration = () => new Promise((resolve) => setImmediate(resolve));
   const waits: number[] = [];
 
   for (let round = 0; round < 21; round += 1) {
     const { lastApplied } = node.status();
     const commands = watch(Promise.all([1, 1, 1].map((add) => propose("add", add))));
     let iterations = 0;
-    for (; commands.state === "pending"; iterations += 1) await nextIteration();
+    for (; commands.state === "pending"; iterations += 1)
+      await new Promise((resolve) => setImmediate(resolve));
     if (node.status().lastApplied === lastApplied + 1) waits.push(iterations);
   }
 
