@@ -10,7 +10,9 @@ import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { Tally } from "../../sim/simulate/machines.ts";
 import { threeMembers } from "../../store/embed/members.ts";
 import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { watch } from "../node/support/outcome.ts";
 
+const LOCAL = { consistency: "local" } as const;
 const QUIET = { logger: silentLogger, timeoutMs: PATIENCE_MS };
 
 async function start(options: ReplicateOptions, initial = { total: 0 }) {
@@ -250,4 +252,44 @@ test("commands beyond maxPending are rejected", async () => {
   const ends = await Promise.allSettled([1, 1, 1].map((add) => propose("add", add)));
 
   expect(ends).toMatchObject([{ value: 1 }, { value: 2 }, { reason: { code: "RAFT_OVERLOADED" } }]);
+});
+
+test("rule 65: the commands of a loop iteration share an entry, and wait for the event loop exactly once @slow", async () => {
+  const { node, propose } = await start({ storage: memoryStorage() });
+  await propose("add", 0);
+  const waits: number[] = [];
+
+  for (let round = 0; round < 21; round += 1) {
+    const { lastApplied } = node.status();
+    const commands = watch(Promise.all([1, 1, 1].map((add) => propose("add", add))));
+    let iterations = 0;
+    for (; commands.state === "pending"; iterations += 1)
+      await new Promise((resolve) => setImmediate(resolve));
+    if (node.status().lastApplied === lastApplied + 1) waits.push(iterations);
+  }
+
+  // A timer of the member can make a turn wait, and the member writes entries of its own.
+  expect(Math.min(...waits)).toBe(1);
+});
+
+test("a command can propose and read, and these calls run after its turn", async () => {
+  const later: Promise<unknown>[] = [];
+  await using list = await replicate({
+    ...QUIET,
+    name: "test",
+    storage: memoryStorage(),
+    initial: { items: [] as number[] },
+    commands: {
+      push({ items }, item: number): void {
+        if (item === 1) later.push(list.propose("push", 3), list.read(undefined, LOCAL));
+        items.push(item);
+      },
+    },
+  });
+
+  await Promise.all([list.propose("push", 1), list.propose("push", 2)]);
+
+  const [, seen] = await Promise.all(later);
+  expect((seen as { items: number[] }).items.slice(0, 2)).toEqual([1, 2]);
+  expect(await list.read()).toEqual({ items: [1, 2, 3] });
 });
