@@ -10,23 +10,24 @@ import {
 } from "../util/check-options.ts";
 import type { Calls } from "../client/calls.ts";
 import { RaftClient } from "../client/client.ts";
-import type { Batcher, WriteConditions } from "../client/operation.ts";
+import type { Batcher, CallLimits, WriteConditions } from "../client/operation.ts";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { LogIndex } from "../core/types.ts";
-import { codeOf, isRaftError, RaftError, rejection } from "../errors.ts";
+import { codeOf, isRaftError, rejection, type RaftError } from "../errors.ts";
 import { errorLine, MARK, resultFrom } from "../json/commands.ts";
 import type { Machine } from "../json/machine.ts";
 import { copyOf, fromText, toText } from "../json/values.ts";
+import { NodeCall } from "../node/call.ts";
 import type { RaftNode } from "../node/node.ts";
+import type { Consistency } from "../node/reads.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
-import { orReject, retry } from "../util/promises.ts";
+import { orReject } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";
 
 type Select = (state: unknown, info: unknown) => unknown;
 
 const LOCAL = { consistency: "local" } as const;
-const GIVEN_UP = Buffer.from(MARK.parsed);
 
 /** Time in milliseconds between two attempts of a read while there is no leader. */
 const RETRY_MS = 20;
@@ -53,6 +54,7 @@ export class MemberCalls {
   /** Log index of the last command of this process that has its result. */
   acknowledged: LogIndex = 0;
   readonly #client: RaftClient;
+  #askedFor: LogIndex = 0;
 
   constructor(node: RaftNode, calls: Calls) {
     this.node = node;
@@ -67,21 +69,39 @@ export class MemberCalls {
     return result;
   };
 
-  readonly read = async (query: unknown, options: ReadOptions = {}): Promise<unknown> => {
-    checkOptions(options, readRules);
-    const { node, acknowledged, calls } = this;
-    const { timeoutMs = calls.settings.timeoutMs } = options;
-    const { consistency = calls.settings.consistency } = options;
-    return await this.retried({ signal: options.signal, timeoutMs }, async (signal) => {
-      if (consistency === "local" && node.state.lastApplied < acknowledged)
-        await node.waitForApplied(acknowledged, { signal });
-      return (await node.read(query, { signal, consistency })).answer;
+  readonly read = (query: unknown, options?: ReadOptions): Promise<unknown> =>
+    orReject(() => {
+      if (options !== undefined) checkOptions(options, readRules);
+      const { node, acknowledged } = this;
+      const { settings } = this.calls;
+      const { signal, timeoutMs = settings.timeoutMs } = options ?? {};
+      const { consistency = settings.consistency } = options ?? {};
+      return this.retried({ signal, timeoutMs }, (scope) => {
+        if (consistency !== "local" || node.state.lastApplied >= acknowledged)
+          return this.ask(query, consistency, scope);
+        this.#askForCommit(acknowledged);
+        const applied = node.waitForApplied(acknowledged, { signal: scope.signal });
+        return applied.then(() => this.ask(query, consistency, scope));
+      });
     });
-  };
+
+  /** Like `RaftNode.read`, but needs no `AbortSignal`, which would cost more than all the rest. */
+  ask(query: unknown, consistency: Consistency, scope: Scope): Promise<unknown> {
+    const call = new NodeCall(scope, () => true);
+    if (!call.isAborted) this.node.submitRead(query, call, 0, consistency);
+    return call.promise.then(({ value }) => value);
+  }
+
+  /** The leader would announce the commit only after `NEWS_DELAY_MS`. Its answer to a read brings it sooner, and a local read does not depend on it. */
+  #askForCommit(index: LogIndex): void {
+    if (index <= Math.max(this.#askedFor, this.node.state.commitIndex)) return;
+    this.#askedFor = index;
+    this.node.submitBarrier({ completed: () => undefined, failed: () => undefined }, 0);
+  }
 
   readonly ready = async (options: CallOptions = {}): Promise<void> => {
     checkOptions(options, callRules);
-    await this.retried(options, (signal) => this.node.ready({ signal }));
+    await this.retried(options, ({ signal }) => this.node.ready({ signal }));
   };
 
   assertRunning(): void {
@@ -91,19 +111,26 @@ export class MemberCalls {
   /** Repeats a call of the member while it has no leader or no cluster. */
   async retried<Value>(
     { signal, timeoutMs }: CallOptions,
-    call: (signal: AbortSignal) => Promise<Value>,
+    call: (scope: Scope) => Promise<Value>,
   ): Promise<Value> {
     const { node } = this;
     const scope = new Scope(this.calls.settings.clock, signal);
     if (timeoutMs !== undefined) scope.endAfter(timeoutMs);
-    const onFailure = (error: unknown): Promise<void> => {
-      if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
-        return scope.sleep(RETRY_MS);
-      if (!scope.hasEnded || signal?.aborted === true) throw error;
-      const { waitingFor = "it may not have caught up with a leader" } = node.status();
-      throw rejection("RAFT_TIMEOUT", `${node.id} has waited for ${timeoutMs} ms: ${waitingFor}`);
-    };
-    return retry(() => call(scope.signal), onFailure).finally(() => scope.dispose());
+    try {
+      for (;;)
+        try {
+          return await call(scope);
+        } catch (error) {
+          if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
+            await scope.sleep(RETRY_MS);
+          else if (!scope.hasEnded || signal?.aborted === true) throw error;
+          else break;
+        }
+    } finally {
+      scope.dispose();
+    }
+    const { waitingFor = "it may not have caught up with a leader" } = node.status();
+    throw rejection("RAFT_TIMEOUT", `${node.id} has waited for ${timeoutMs} ms: ${waitingFor}`);
   }
 }
 
@@ -131,14 +158,16 @@ export class DefinitionCalls {
   readonly propose = (name: string, input?: unknown, options?: CallOptions): Promise<unknown> =>
     orReject(() => {
       this.#member.assertRunning();
-      if (this.#knowsVersion)
-        return this.#send(this.#machine.parse(name, input), options, this.#batched);
+      if (this.#knowsVersion) {
+        const command = this.#machine.parse(name, input);
+        return this.#member.calls.propose(command, this.#accept, options, callRules, this.#batched);
+      }
       if (options !== undefined) checkOptions(options, callRules);
       const copy = captured(input);
       return this.#whenReady(options, (rest) => this.propose(name, copy, rest));
     });
 
-  readonly read = async (select: unknown, options?: ReadOptions): Promise<unknown> => {
+  readonly read = (select: unknown, options?: ReadOptions): Promise<unknown> => {
     const { read } = this.#member;
     if (this.#knowsVersion || options?.consistency === "local") return read(select, options);
     return this.#whenReady(options, (rest) => read(select, rest));
@@ -183,48 +212,38 @@ export class DefinitionCalls {
   }
 
   async #whenReady(options: CallOptions | undefined, call: (rest: CallOptions) => unknown) {
-    const startedAt = this.#now;
     const { signal, timeoutMs = this.#member.calls.settings.timeoutMs } = options ?? {};
+    const deadline = this.#now + timeoutMs;
     await this.ready({ signal, timeoutMs });
-    return call(this.#restOf(options, startedAt));
+    return call({ ...options, ...this.#restOf({ signal, deadline }) });
   }
 
-  /** Returns the options of a call, with the time that it has left. */
-  #restOf(options: CallOptions | undefined, startedAt: number): CallOptions {
-    const { signal, timeoutMs = this.#member.calls.settings.timeoutMs } = options ?? {};
-    const leftMs = Math.max(1, Math.ceil(timeoutMs - (this.#now - startedAt)));
-    return { ...options, signal, timeoutMs: leftMs };
+  /** Returns the signal of a call, and the time that it has left. */
+  #restOf({ signal, deadline }: CallLimits): CallOptions {
+    return { signal, timeoutMs: Math.max(1, Math.ceil(deadline - this.#now)) };
   }
 
-  #send(bytes: Uint8Array, options?: CallOptions, conditions?: WriteConditions): Promise<unknown> {
-    const startedAt = this.#now;
-    return this.#member.calls.propose(bytes, this.#accept, options, callRules, conditions).then(
-      (line) => this.#resultOf(line, options, startedAt),
-      (error: RaftError) => {
-        // A full disk refuses a whole batch, although it may have room for this command.
-        if (!conditions || error.outcome !== "rejected" || error.code !== "RAFT_NO_SPACE")
-          throw error;
-        return this.#send(bytes, this.#restOf(options, startedAt));
-      },
-    );
-  }
-
-  readonly #accept = (index: LogIndex, result: unknown): string => {
+  readonly #accept = (index: LogIndex, result: unknown, call: CallLimits): unknown => {
     this.#member.acknowledged = Math.max(this.#member.acknowledged, index);
-    return Array.isArray(result) ? (result[0] as string) : textOf(result);
+    return this.#resultOf(Array.isArray(result) ? (result[0] as string) : textOf(result), call);
   };
 
-  #resultOf(line: string, options: CallOptions | undefined, startedAt: number): unknown {
-    if (line.startsWith(FAILED)) return this.#failure(line, this.#restOf(options, startedAt));
-    if (!line.startsWith(MARK.kept)) return resultFrom(line);
-    const kept = this.#keptLine(line, this.#restOf(options, startedAt));
-    return kept.then((own) => this.#resultOf(own, options, startedAt));
+  /** Never throws, because the client would take that for an invalid answer. */
+  #resultOf(line: string, call: CallLimits): unknown {
+    if (line.startsWith(FAILED)) return this.#failure(line, this.#restOf(call));
+    if (line.startsWith(MARK.kept))
+      return this.#keptLine(line, this.#restOf(call)).then((own) => this.#resultOf(own, call));
+    try {
+      return resultFrom(line);
+    } catch (refusal) {
+      return Promise.reject(refusal);
+    }
   }
 
   /** Rejects once a snapshot has the failed command. The error often ends the process, and corrected code must not meet that command again. */
   async #failure(line: string, { signal, timeoutMs = SAVE_MS }: CallOptions): Promise<unknown> {
     const { node, acknowledged, read } = this.#member;
-    const saved = async (limit: AbortSignal): Promise<void> => {
+    const saved = async ({ signal: limit }: Scope): Promise<void> => {
       const due = await read(() => this.#machine.snapshotThrough, { signal: limit, ...LOCAL });
       await node.waitForSnapshot(Math.min(acknowledged, due as LogIndex), limit);
     };
@@ -244,9 +263,8 @@ export class DefinitionCalls {
   }
 
   /** Runs a query that can wait for a change. By default, it has no time limit. */
-  async #poll(query: Select, options: CallOptions): Promise<unknown> {
-    const read = (signal: AbortSignal) => this.#member.node.read(query, { signal, ...LOCAL });
-    return (await this.#member.retried(options, read)).answer;
+  #poll(query: Select, options: CallOptions): Promise<unknown> {
+    return this.#member.retried(options, (scope) => this.#member.ask(query, "local", scope));
   }
 
   async *#values(select: Select, scope: Scope, given?: AbortSignal): AsyncGenerator<unknown, void> {
@@ -281,11 +299,11 @@ export class DefinitionCalls {
 }
 
 /** Joins commands to the payload that `MARK.batch` describes. Each call gets its result in an array, which no single result is. */
-function batcherOf(sender: string): Batcher {
-  const head = Buffer.from(MARK.batch + sender);
+function batcherOf(sender: string): Batcher<string> {
   let last: { result?: unknown; lines: string[] } = { lines: [] };
   return {
-    join: (commands) => Buffer.concat([head, ...commands.map((each) => each ?? GIVEN_UP)]),
+    join: (commands) =>
+      Buffer.from(MARK.batch + sender + commands.map((each) => each ?? MARK.parsed).join("")),
     resultAt(result, position) {
       if (last.result !== result) last = { result, lines: textOf(result).split("\n") };
       return [last.lines[position]];
