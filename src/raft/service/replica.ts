@@ -128,7 +128,7 @@ async function lock(folder: SharedFolder): Promise<() => void> {
 /** Connects to this member in memory, and to the others through its transport. So the client needs no network or credentials of its own. */
 function linkOf(node: RaftNode, transport: Transport, served: MachineWithClients): ClientLink {
   // The client has gathered the calls of a loop iteration, and sends only from the next one. So its frames need not wait again.
-  const defer = (arrive: () => void): void => systemClock.soon(() => node.hurry(arrive));
+  const defer = (arrive: () => void): void => systemClock.soon(() => node.turnAtOnce(arrive));
   return {
     async connect(address, handler, signal) {
       const own = new MemoryConnection(node.id, node.id, { defer });

@@ -63,7 +63,7 @@ const OTHERS = {
     ticks:GROWTH outgoing:ATTEMPTS,PATIENCE,KEPT_SIZES views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
-    machine:BATCH_RESULTS held-state:SMALL_VALUES in-process-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH
+    held-state:SMALL_VALUES in-process-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH
     write-and-sync:BUFFER_BYTES`,
   "is the default or the highest value of a bound or an option": `
     changes:TARGET_ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
