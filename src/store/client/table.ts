@@ -127,7 +127,7 @@ export class Table<Value, Input = Value> {
     this.#store = store;
     this.#logger = logger;
     for (const index of type.indexes)
-      Reflect.set(this, index.name, clientIndex(store, index, this.#read));
+      Reflect.set(this, index.name, clientIndex(store, index, this.#read, lastMigrationOf(type)));
   }
 
   /** Returns the value of a key, like `Client.get`. */
@@ -263,8 +263,9 @@ export function clientIndex(
   store: StoreCalls,
   { machine, table, name, kind, fields }: IndexTarget,
   read = readUntyped,
+  migration?: string,
 ) {
-  const index = { type: "index", machine, table, name, kind, fields } as const;
+  const index = { type: "index", machine, table, name, kind, fields, migration } as const;
   const get = async (...given: unknown[]): Promise<unknown> => {
     const last = given.at(-1);
     const hasOptions = given.length > fields.length && (last === undefined || isPlainObject(last));

@@ -100,8 +100,13 @@ const entryRange = { start: bound, end: bound, after: bound, limit, reverse };
 export type EntryRange = Fields<typeof entryRange> & { readonly equal: string };
 
 export const indexQueries = {
-  /** Reads a page of rows. Without `range`, reads the one entry that `equal` names. */
-  index: { ...targetRules, equal: entryRule, range: optional(fields(entryRange)) },
+  /** Reads a page of rows. Without `range`, reads the one entry that `equal` names. Typed code names its last `migration`, as in a write. */
+  index: {
+    ...targetRules,
+    equal: entryRule,
+    range: optional(fields(entryRange)),
+    migration: optional(textUpTo(64)),
+  },
   indexes: {},
 };
 
@@ -288,9 +293,13 @@ export function labelOf({ machine, table, name }: IndexTarget): string {
   return `${machine}.${table}.${name}`;
 }
 
+/** Says that the last migration of some code is not `begun`, which is the last one of the table. */
+export function otherMigrationsText(begun: string): string {
+  return `this code has other migrations than the table, which ${begun ? `is at "${begun}"` : "has begun none"}: go on with the rollout, or see "quorate release"`;
+}
+
 function problemIn({ problem, name, fields: names }: Violation): string {
-  if (problem === "migration")
-    return `this code has other migrations than the table, which ${name ? `is at "${name}"` : "has begun none"}: go on with the rollout, or see "quorate release"`;
+  if (problem === "migration") return otherMigrationsText(name);
   if (problem === "old-row")
     return `its value has not passed the migration "${name}": if listMigrations names it as failed, overwrite or delete it`;
   if (problem === "incomplete") return `the unique index ${name} is not complete yet`;

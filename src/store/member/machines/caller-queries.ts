@@ -32,7 +32,7 @@ import { ENTRIES_TABLE, ROWS_TABLE, withEntries } from "../../state/indexes.ts";
 import { versionedValueCodec } from "../../state/record-codecs.ts";
 import type { MirrorAnswer, Setup } from "../mirror-source.ts";
 import { ReadTimer, Views } from "../views.ts";
-import { QueryRunner, type Asked } from "./query-runner.ts";
+import { indexesFor, QueryRunner, type Asked } from "./query-runner.ts";
 import { TimeLimit } from "./time-limit.ts";
 
 /** Time in milliseconds without a query after which the copied changes are dropped. */
@@ -196,7 +196,7 @@ export class CallerQueries implements OwnQueries {
 
   async #run(
     { machine, target, reader }: Pick<Asked, "machine" | "target" | "reader">,
-    { indexes, commandTimeoutMs }: Setup,
+    { indexes: all, record, commandTimeoutMs }: Setup,
     overdue: ReadonlySet<string>,
   ): Promise<OwnOutcome | undefined> {
     const { clock } = this.#parts;
@@ -214,6 +214,7 @@ export class CallerQueries implements OwnQueries {
     let counted: CountedCall | undefined;
     const count: Asked["count"] = (end, ms) =>
       (counted = [{ machine: target.machine, name: target.name }, end, ms]);
+    const indexes = indexesFor(machine, all, record);
     const asked = { machine, target, reader, view, indexes, count, patience: PATIENT };
     const outcome = await this.#runner.ask(asked);
     if (outcome instanceof Wait || outcome.type === "not-yet" || found.size > 0) return undefined;

@@ -32,8 +32,6 @@ export class IndexSteps {
   /** The last line that was logged about each index, by its id. */
   #logged = new Map<string, string | undefined>();
   #steps = 0;
-  /** The ids of the indexes that this leader has seen in a pass, until they stop waiting for it. */
-  readonly #passed = new Set<string>();
   #hadTurn = false;
 
   constructor(rollout: Rollout, state: State, unusedMs: number) {
@@ -60,11 +58,7 @@ export class IndexSteps {
     const unused = isSure ? present.filter((index) => !wanted.has(identityOf(index))) : [];
     this.#unusedSince = new Map(unused.map(({ id }) => [id, this.#unusedSince.get(id) ?? time]));
     for (const index of present) {
-      const isInPass = this.#state.releases.isMigrating(prefixOf(index));
-      if (isInPass) this.#passed.add(index.id);
-      // The index of a withdrawn canary still waits for a migration that has not begun.
-      const awaitsMigration = isInPass || (index.awaitsMigration && !this.#passed.has(index.id));
-      if (!index.awaitsMigration && !isInPass) this.#passed.delete(index.id);
+      const awaitsMigration = this.#state.releases.isMigrating(prefixOf(index));
       const idle = { ...index, isEnforced: false, awaitsMigration };
       const next = wanted.get(identityOf(index)) ?? idle;
       const isSame = (["name", "isEnforced", "awaitsMigration"] as const).every(

@@ -10,9 +10,9 @@ import type { KeyChange } from "../../protocol/changes.ts";
 import { indexesOf, tablesIn } from "../../protocol/define-machine.ts";
 import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
 import { identityOf, prefixOf, type IndexTarget } from "../../protocol/indexes.ts";
-import { inspectRow, passedBy, type Inspection } from "../../protocol/rows.ts";
+import { inspectRow, lastMigrationOf, passedBy, type Inspection } from "../../protocol/rows.ts";
 import { fromStored, type StoredValue } from "../../protocol/values.ts";
-import { entriesOf } from "../../state/indexes.ts";
+import { entriesOf, type Index } from "../../state/indexes.ts";
 import type { Releases } from "../../state/releases.ts";
 
 /** Maximum number of changes that are tried in one turn, and that wait for it. Beyond that, the indexes wait for the pass. */
@@ -40,6 +40,15 @@ export class KeptIndexes {
   has(index: IndexTarget): boolean {
     const [{ kept = [], moved } = {}, identity] = [this.#run, identityOf(index)];
     return this.#untried.length === 0 && kept.includes(identity) && !moved?.has(identity);
+  }
+
+  /** Returns whether code with this last migration may read an index before that migration begins. */
+  staysUpTo(index: Index, migration: string | undefined): boolean {
+    const table = this.#tables.find(({ prefix }) => prefix === index.prefix);
+    if (!table || !this.#isAhead(table) || lastMigrationOf(table) !== migration) return false;
+    // Under steady writes, a read would always find some untried ones.
+    this.#trySome();
+    return this.has(index);
   }
 
   /** Must be called before a dry run. The caller sets `kept` afterwards. */
@@ -81,12 +90,12 @@ export class KeptIndexes {
 }
 
 /** Returns the indexes in which the migration of a row changes its entry. */
-export function movedBy<Index extends IndexTarget>(
+export function movedBy<Target extends IndexTarget>(
   { migrated, data }: Inspection,
-  indexes: readonly Index[],
+  indexes: readonly Target[],
   key: string,
   value: StoredValue,
-): readonly Index[] {
+): readonly Target[] {
   if (migrated === undefined || indexes.length === 0) return [];
   const before = entriesOf(indexes, key, fromStored(value));
   const after = entriesOf(indexes, key, data ?? fromStored(migrated));

@@ -104,7 +104,6 @@ test("store rules 357, 358: new code reads before and after a migration, and onl
   const readsOf = (accounts: typeof before) => [
     async () => (await accounts.get("ann")).value,
     async () => (await accounts.range()).entries[0]?.value,
-    async () => (await accounts.byUser.get("ann"))?.value,
     async () => (await accounts.cache()).get("ann"),
     async () =>
       (await accounts.compareAndSet("ann", { type: "absent" }, undefined)).previous?.value,
@@ -121,10 +120,14 @@ test("store rules 357, 358: new code reads before and after a migration, and onl
   await db.deploy([next], { members: 1 });
   for (const read of readsOf(after)) expect((await read())?.amount).toBe(100);
   for (const write of writesOf(after)) await expect(write()).rejects.toMatchObject(OTHER_RELEASE);
+  // This client asks the leader, which cannot know whether the migration changes the index.
+  await expect(after.byUser.get("ann", BRIEF)).rejects.toMatchObject(OTHER_RELEASE);
   expect(await amounts()).toEqual([1]);
 
   await db.deploy([next]);
   for (const read of readsOf(after)) expect((await read())?.amount).toBe(100);
+  expect((await after.byUser.get("ann"))?.value.amount).toBe(100);
+  await expect(before.byUser.get("ann", BRIEF)).rejects.toMatchObject(OTHER_RELEASE);
   for (const call of [...readsOf(before), ...writesOf(before), () => watch.next()])
     await expect(call()).rejects.toMatchObject(OTHER_RELEASE);
   expect(() => cache.get("ann")).toThrow('has passed the migration "m0", which this code lacks');

@@ -1,9 +1,11 @@
 /** Tests writes of the rows that a running migration has not reached. */
 // @module-tag slow
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { defineMachine, table } from "../../../../src/index.ts";
 import type { Client, JobHandler, Machine, PlainValue } from "../../../../src/index.ts";
+import { partsOf } from "../../../../src/store/client/client.ts";
+import { NearbyQueries } from "../../../../src/store/client/nearby-queries.ts";
 import type { TableDefinition } from "../../../../src/store/protocol/define-machine.ts";
 import { start } from "../../support/rollouts.ts";
 
@@ -135,7 +137,7 @@ test("store rule 360: an index that the new release lacks also waits for the pas
   expect(await done(perSize.get(10, { timeoutMs: 10_000 }))).toBe(600);
 });
 
-test("store rule 360: the index of a withdrawn canary goes on waiting for its migration", async () => {
+test("store rule 360: the index of a withdrawn canary gives its code no answer", async () => {
   const plain = table<{ size: number }>();
   const rows = plain
     .migrate("m", ({ size }: { size: number }) => ({ size: 10 * size }))
@@ -152,6 +154,65 @@ test("store rule 360: the index of a withdrawn canary goes on waiting for its mi
 
   const { perSize } = db.table(canary, "rows");
   expect(await failure(perSize.get(10, { timeoutMs: 100 }))).toMatchObject({
-    code: "RAFT_NOT_READY",
+    code: "RAFT_OTHER_RELEASE",
+  });
+});
+
+describe("store rule 357: an index answers no code that sees other values in it", () => {
+  type Item = { size: number; color: string };
+  const plain = table<Item>().count("perSize", "size").count("perColor", "color");
+  const shopWith = (rows: typeof plain) =>
+    defineMachine("shop", {
+      tables: { rows },
+      queries: {
+        perSize: (all, size: number) => all.rows.perSize.get(size),
+        perColor: (all, color: string) => all.rows.perColor.get(color),
+      },
+    });
+  const old = shopWith(plain);
+  // The migration changes no entry of a row with the size 0.
+  const next = shopWith(plain.migrate("m", (row: Item) => ({ ...row, size: 10 * row.size })));
+  const BRIEF = { timeoutMs: 500 };
+  const OTHER_RELEASE = { code: "RAFT_OTHER_RELEASE", outcome: "rejected" };
+
+  /** Returns a cluster with one row, in which only n2 has the migration, and a client like that of `embed` on n2. */
+  async function withCanary(size: number) {
+    const world = await start([old]);
+    await world.done(world.db.put("shop/rows/a", { size, color: "red" }));
+    await world.deploy("n2", [next]);
+    await world.lead("n1");
+    const own = world.connect("n1");
+    await world.done(own.get("a"));
+    partsOf(own).leases.calls.machines = new NearbyQueries(partsOf(own).calls, "n2:1");
+    return { ...world, own, rows: own.table(next, "rows") };
+  }
+
+  test("new code waits for its migration, unless its member knows that the entries stay", async () => {
+    const { own, rows, done, failure } = await withCanary(1);
+
+    expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(OTHER_RELEASE);
+    expect(await failure(own.use(next, BRIEF).perSize(10))).toMatchObject({
+      code: "RAFT_NOT_READY",
+    });
+    expect(await done(rows.perColor.get("red", BRIEF))).toBe(1);
+    expect(await done(own.use(next, BRIEF).perColor("red"))).toBe(1);
+  });
+
+  test("new code begins to wait when old code writes a row whose entry would change", async () => {
+    const { db, rows, done, failure } = await withCanary(0);
+    expect(await done(rows.perSize.get(0, BRIEF))).toBe(1);
+
+    await done(db.table(old, "rows").put("b", { size: 1, color: "red" }));
+
+    expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(OTHER_RELEASE);
+  });
+
+  test("old code gets an error after the migration, and new code gets its answer", async () => {
+    const { db, rows, done, failure, deploy } = await withCanary(1);
+
+    await deploy("n3", [next]);
+
+    expect(await done(rows.perSize.get(10))).toBe(1);
+    expect(await failure(db.table(old, "rows").perSize.get(1, BRIEF))).toMatchObject(OTHER_RELEASE);
   });
 });

@@ -40,6 +40,8 @@ export interface State {
   readonly tables: ReadonlyMap<string, Stored>;
   /** The keys of the store that have a lifetime. */
   readonly mortal: readonly string[];
+  /** The number of migrations that have begun in each table, and whether the first pass of the last one is over. */
+  readonly levels: Readonly<Record<string, readonly [begun: number, isPassed: boolean]>>;
   readonly indexes: NaiveIndexes["all"];
   readonly listing: NaiveIndexes["listing"];
   readonly entries: ReadonlyMap<string, StoredValue>;
@@ -78,7 +80,7 @@ export class TableChecks {
   readonly #machines: MachineChecks;
   /** By log index. */
   readonly #states: State[] = [
-    { tables: new Map(), mortal: [], indexes: [], listing: [], entries: new Map() },
+    { tables: new Map(), mortal: [], levels: {}, indexes: [], listing: [], entries: new Map() },
   ];
   /** The last committed index when an operation began, by operation. */
   readonly #atStart = new Map<number, LogIndex>();
@@ -183,11 +185,24 @@ export class TableChecks {
     this.#checkCommands(program, before.tables, tables, at);
     for (const [name, { next }] of Object.entries(store.passes))
       if (next === undefined) this.#passed.add(name);
-    if (isSame) return void (this.#states[at] = before);
+    const levels = Object.fromEntries(
+      program.tables.map(({ name, prefix }) => {
+        const begun = store.migrationsAt(prefix, Infinity);
+        return [name, [begun.length, this.#passed.has(prefix + begun.at(-1))] as const];
+      }),
+    );
+    if (isSame && deepEqual(levels, before.levels)) return void (this.#states[at] = before);
     const { listing } = store.indexes;
-    this.#states[at] = { tables, mortal, indexes, listing, entries: store.indexes.scanAll() };
+    this.#states[at] = {
+      tables,
+      mortal,
+      levels,
+      indexes,
+      listing,
+      entries: store.indexes.scanAll(),
+    };
     for (const table of program.tables)
-      this.#checkIndexes(table, rowsOf(before, table), tables.get(table.name) as Stored, at);
+      this.#checkIndexes(table, rowsOf(before, table), tables.get(table.name) ?? new Map(), at);
     if (store.releases.length > 1 && store.versionAt(MACHINE, at) === CANARY)
       this.#report("canary-never-migrates", `a canary begins its migration at index ${at}`);
   }
@@ -328,6 +343,21 @@ export function propertyOf(questions: readonly Question[]): string {
 
 export function rowsOf({ tables }: State, { name }: Table): Stored {
   return tables.get(name) ?? new Map();
+}
+
+/** Returns the rows in which a build searches. They have passed its migrations, except those that members fail to migrate. */
+export function rowsFor(state: State, table: Table, build: Build): Stored {
+  const [[begun, isPassed] = [0, false], level] = [state.levels[table.name], levelOf(table, build)];
+  const hasFailed = (key: string): boolean => key === FRAGILE || (isPassed && level === begun);
+  const rows = [...rowsOf(state, table)];
+  return new Map(
+    rows.map(([key, row]) => [key, hasFailed(key) ? row : migrated(table, row, level)]),
+  );
+}
+
+/** Returns whether a table has begun a migration that a build lacks. No index may then answer it. */
+export function isOutdated({ levels }: State, table: Table, build: Build): boolean {
+  return levelOf(table, build) < (levels[table.name]?.[0] ?? 0);
 }
 
 /** Returns whether a build gets this answer from the rows. If `mayBeShort`, a page may end early because of its size. */

@@ -28,7 +28,7 @@ import {
   type Build,
   type Table,
 } from "./program.ts";
-import { gives, propertyOf, rowsOf, TableChecks } from "./table-checks.ts";
+import { gives, isOutdated, propertyOf, rowsFor, rowsOf, TableChecks } from "./table-checks.ts";
 
 /** The only row whose lifetime other calls change. */
 const PROLONGED = "a";
@@ -74,6 +74,7 @@ function withTables(given: Schedule): Schedule {
     limits: { ...schedule.limits, indexRows, indexBytes: rng.pick([300, 3000]) },
     operations: [...operations, ...listOf(2, (key) => ({ ...program, key, id: firstId + key }))],
     faults: [...faults, ...restarts],
+    ...(rng.chance(500_000) && { callsNewCode: true }),
   };
 }
 
@@ -92,9 +93,11 @@ async function* visit(process: Process): AsyncGenerator<Step, Step> {
     const kind = rng.chance(600_000) ? CALLS[kinds.pick(rng)] : rng.pick([read, write, enqueue]);
     for (let left = rng.between(1, 3); left > 0; left -= 1) calls.push(kind(next(table)));
   };
-  // A pass is short, so few calls would meet it by chance.
+  // A pass is short, so few calls would meet it by chance. Each way to write has its own rule for old rows.
   const rush = (table: Table): void => {
-    for (let left = 3; left > 0 && !ending.aborted; left -= 1) callSome(table);
+    if (ending.aborted) return;
+    for (let left = 2; left > 0; left -= 1) callSome(table);
+    for (const way of rng.shuffled(WRITES).slice(0, 4)) calls.push(write(next(table), way));
   };
   for (const table of program.tables) {
     calls.push(follow(next(table), rush).catch(ignoreFault));
@@ -169,7 +172,7 @@ function race(each: Visit): Promise<unknown> {
 }
 
 /** Changes rows in one of the other ways. */
-function write(each: Visit): Promise<Step> {
+function write(each: Visit, way?: (typeof WRITES)[number]): Promise<Step> {
   const { store, rows, table, program, clock, rng, id, options } = each;
   const [key, other, row] = [program.keyToWrite(rng), program.keyToWrite(rng), rowFor(each)];
   // An untyped write of a row would count as migrated. The model says which of these calls must wait for the pass.
@@ -223,7 +226,7 @@ function write(each: Visit): Promise<Step> {
       return true;
     },
   };
-  const name = rng.chance(700_000) ? each.pick("writes", WRITES) : rng.pick(WRITES);
+  const name = way ?? (rng.chance(700_000) ? each.pick("writes", WRITES) : rng.pick(WRITES));
   return attempt(each, `${name} ${key},${other} ${shown(row)}`, async () =>
     (await ways[name]?.()) === true ? written(id) : says("ends"),
   );
@@ -247,7 +250,7 @@ async function read(each: Visit, expired?: string): Promise<void> {
   };
   let next: Question | undefined = questionOf(table, rng, expired === undefined ? undefined : true);
   if (isDirect && !next.name && !next.range) return void (await get(each, client));
-  // A cursor has the stored values of a row, which code with other migrations does not see. These are the rows that it can stand for.
+  // The cursor of a failed row has its old values, which the caller does not see. These are the rows that a cursor can stand for.
   let cursors: (Entry | undefined)[] = [undefined];
   for (let pages = 0; next !== undefined && cursors.length > 0 && pages < 4; pages += 1) {
     const questions: readonly [Question, ...Question[]] = [next, ...others];
@@ -266,13 +269,13 @@ async function read(each: Visit, expired?: string): Promise<void> {
         const isTrue = answers.every((answer, at) => {
           const asked = questions[at] as Question;
           const own = program.table(asked.table);
-          return (at === 0 ? former : [undefined]).some(
-            (last) =>
-              !answer ||
-              gives(own, build, rowsOf(state, own), { ...asked, last }, answer, isDirect),
+          if (!answer) return true;
+          if (asked.name && isOutdated(state, own, build)) return false;
+          return (at === 0 ? former : [undefined]).some((last) =>
+            gives(own, build, rowsFor(state, own, build), { ...asked, last }, answer, isDirect),
           );
         });
-        if (isTrue) cursors.push({ key, value: rowsOf(state, table).get(key) });
+        if (isTrue) cursors.push({ key, value: rowsFor(state, table, build).get(key) });
         return isTrue;
       });
     });
@@ -280,19 +283,19 @@ async function read(each: Visit, expired?: string): Promise<void> {
   }
 }
 
-/** `migration-keeps-lifetime`: a row has a lifetime if the model says so. */
+/** `migration-keeps-lifetime`: a row has a lifetime exactly if the model says so. */
 function get(each: Visit, client: Visit["store"]): Promise<Step> {
   const [{ table, machine, options }, key] = [each, each.rng.pick(KEYS)];
   return attempt(each, `get ${key}`, async () => {
     const found = await client.table(machine, table.name).get(key, options);
     const { value, expiresInMs } = found;
-    const isPermanent = value !== undefined && expiresInMs === undefined;
-    if (isPermanent)
+    const isMortal = expiresInMs !== undefined;
+    if (value !== undefined)
       each.note(
         claims(
           "migration-keeps-lifetime",
-          `finds ${key} without a lifetime`,
-          ({ mortal }) => !mortal.includes(table.prefix + key),
+          `finds ${key} ${isMortal ? "with" : "without"} a lifetime`,
+          ({ mortal }) => mortal.includes(table.prefix + key) === isMortal,
           found.index,
         ),
       );
