@@ -42,7 +42,7 @@ describe("mutants", () => {
   test("each mutant has a seed in FOUND.md, except those that its text explains", () => {
     const withoutSeed = mutants.map(({ id }) => id).filter((id) => listed(id)?.seed === undefined);
 
-    expect(withoutSeed).toEqual(["M02", "M13", "M33", "N18", "S01", "S18"]);
+    expect(withoutSeed).toEqual(["M02", "M13", "M33", "N18"]);
   });
 
   test("there are at most 200 mutants", () => {

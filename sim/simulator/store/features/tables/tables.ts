@@ -93,11 +93,11 @@ async function* visit(process: Process): AsyncGenerator<Step, Step> {
     const kind = rng.chance(600_000) ? CALLS[kinds.pick(rng)] : rng.pick([read, write, enqueue]);
     for (let left = rng.between(1, 3); left > 0; left -= 1) calls.push(kind(next(table)));
   };
-  // A pass is short, so few calls would meet it by chance. Each way to write has its own rule for old rows.
+  // A pass is short, so few calls would meet it by chance. Each untyped write has its own rule for old rows.
   const rush = (table: Table): void => {
     if (ending.aborted) return;
     for (let left = 2; left > 0; left -= 1) callSome(table);
-    for (const way of rng.shuffled(WRITES).slice(0, 4)) calls.push(write(next(table), way));
+    for (const way of rng.shuffled(UNTYPED)) calls.push(write(next(table), way));
   };
   for (const table of program.tables) {
     calls.push(follow(next(table), rush).catch(ignoreFault));
