@@ -364,7 +364,14 @@ test("the backup of a member that has stopped before the move has the records of
   expect(await restored(third)).toEqual(await restored(from));
 });
 
-test("the write buffer of a database that began empty grows with the state, and shrinks when space is low @slow", async () => {
+/** Makes each write seem to take this long, whatever the machine. */
+function writesTake(ms: number): void {
+  let now = systemClock.now();
+  const spy = vi.spyOn(systemClock, "now").mockImplementation(() => (now += ms));
+  onTestFinished(() => spy.mockRestore());
+}
+
+test("the write buffer grows with the state, and shrinks while the disk is slow or space is low @slow", async () => {
   const { folder, store } = await opened("any");
   const emptyBuffer = vi.spyOn(store, "emptyBuffer");
   let count = 0;
@@ -382,8 +389,14 @@ test("the write buffer of a database that began empty grows with the state, and 
     return largest / MIB;
   };
 
+  writesTake(1);
   await largestLog(8, 5);
   expect(await largestLog(60, 32)).toBeGreaterThan(12);
+  writesTake(35);
+  await largestLog(2, 32);
+  await largestLog(10, 5);
+  writesTake(1);
+  expect(await largestLog(12, 32)).toBeGreaterThan(8);
   await store.reclaim("urgent");
   await largestLog(10, 5);
 });
@@ -395,6 +408,7 @@ test.for([
   "a state of %i MiB takes %i MiB of writes while its write buffer is emptied, and then they wait @slow",
   async ([stateMiB, allowedMiB]) => {
     const { store } = await opened("any");
+    writesTake(1);
     const write = (key: string, mebibytes: number) =>
       store.batch([[key, Buffer.alloc(mebibytes * MIB)]], { sync: false });
     await store.batch([["state", randomBytes(stateMiB * MIB)]], { sync: true });
@@ -426,6 +440,7 @@ test.for([
   async ([memoryMiB, bufferMiB]) => {
     const limit = vi.spyOn(process, "constrainedMemory").mockReturnValue(memoryMiB * MIB);
     const { folder, store } = await opened("any").finally(() => limit.mockRestore());
+    writesTake(1);
     await store.batch([["a", randomBytes(30 * MIB)]], { sync: true });
     await store.emptyBuffer();
 
