@@ -1,7 +1,7 @@
 /** Section `footprint`: the memory of one process with many keys. */
 
 import type { Clusters } from "../clusters.ts";
-import { UNLIMITED_MS } from "../load/job.ts";
+import { UNLIMITED_MS, type Job } from "../load/job.ts";
 import { mebibytes } from "../process-usage.ts";
 import { QuorateSystem } from "../quorate/cluster.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
@@ -20,20 +20,23 @@ export async function measureFootprint(run: Run, clusters: Clusters): Promise<vo
     const fill = async (
       what: string,
       starting: Promise<System>,
-      connections: number,
+      job: Partial<Job>,
     ): Promise<void> => {
       for (const system of await clusters.add(starting)) {
         run.progress.step(`writing ${keys} keys to ${system.name}`);
-        const writes = { ...COUNTED, connections, keys, operations: 2 * keys };
+        const writes = { ...COUNTED, keys, operations: 2 * keys, ...job };
         const { residentBytes } = await run.measure(system, writes);
         run.record(system, { what, load: { count: keys, unit: "keys" } }, mebibytes(residentBytes));
       }
       await clusters.stop();
     };
     for (const build of new Set(clusters.builds)) {
-      await fill("MiB of a member", QuorateSystem.start(build, 1), 8);
+      await fill("MiB of a member", QuorateSystem.start(build, 1), { connections: 8 });
       const service = EmbeddedSystem.start(build, 1);
-      await fill("MiB of a service with embed", service, 1);
+      await fill("MiB of a service with embed", service, { connections: 1 });
+      if (keys !== run.plan.entries[0]) continue;
+      const rewrites = { connections: 8, valueBytes: 1000, operations: 8 * keys };
+      await fill("MiB of a member, rewriting 1 kB", QuorateSystem.start(build, 1), rewrites);
     }
   }
 }

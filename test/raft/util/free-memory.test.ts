@@ -52,14 +52,18 @@ describe.skipIf(!("glibcVersionRuntime" in header))("with glibc", () => {
     expect(keptMib({ isSaving: false }).atOnce).toBeGreaterThan(80);
   });
 
+  test("freed memory is returned under 10 MiB of writes per second", () => {
+    expect(keptMib({ writtenMiB: 10 }).atOnce).toBeLessThan(20);
+  });
+
   test("freed memory is kept during heavy writes, and returned four seconds after them", () => {
-    const { atOnce, whenIdle } = keptMib({ writtenMiB: 10 });
+    const { atOnce, whenIdle } = keptMib({ writtenMiB: 200 });
 
     expect(atOnce).toBeGreaterThan(80);
     expect(whenIdle).toBeLessThan(20);
   });
 
   test("freed memory is returned during heavy writes in a container of 256 MiB", () => {
-    expect(keptMib({ writtenMiB: 10, limitMiB: 256 }).atOnce).toBeLessThan(20);
+    expect(keptMib({ writtenMiB: 200, limitMiB: 256 }).atOnce).toBeLessThan(20);
   });
 });
