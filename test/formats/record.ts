@@ -222,7 +222,12 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
     schedules: [{ after: "rarely", name: "yearly", limit }, { after: "rarely", limit }, { limit }],
     subscriptions: [{ after: "news" }, {}],
     index: [
-      { ...byCity, equal: "", range: { start: "a", end: "t", after: "b", limit, reverse: false } },
+      {
+        ...byCity,
+        equal: "",
+        range: { start: "a", end: "t", after: "b", limit, reverse: false },
+        migration: "",
+      },
     ],
     indexes: [{}],
     "table-sizes": [{ prefixes: ["people/users/"] }],
