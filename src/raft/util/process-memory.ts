@@ -15,11 +15,8 @@ const THRESHOLD_BYTES = 128 * 1024;
 /** Growth of the heap between two full collections. By default, V8 lets it grow to four times its live size. */
 const GROWTH_PERCENT = 25;
 
-/** The slack is what the log gets in this many milliseconds. So full collections stay rare at any rate of writes. */
-const PERIOD_MS = 1000;
-
-/** Bytes per period that need no slack. */
-const LIGHT_BYTES = 4 * MIB;
+/** The slack is `factor` times the bytes that the log gets in a period, beyond `lightBytes`. So full collections stay rare at any rate. */
+const WRITES = { periodMs: 1000, lightBytes: 4 * MIB, factor: 3 };
 
 /** Maximum bytes of garbage and freed memory that heavy writes may add. */
 const MAX_SLACK_BYTES = 256 * MIB;
@@ -38,14 +35,15 @@ export function saveMemory(): void {
   const adjust = (): void => {
     const former = slack;
     const most = Math.max(0, Math.min(MAX_SLACK_BYTES, spareMemory() / 4));
+    const wanted = WRITES.factor * (bytes - WRITES.lightBytes);
     // It falls slowly, so that a short pause does not end it.
-    slack = Math.min(most, Math.max(0, bytes - LIGHT_BYTES, slack - most / 4));
+    slack = Math.min(most, Math.max(0, wanted, slack - most / 4));
     bytes = 0;
     if (former + slack > 0) allowSlack(slack);
     if (former > 0 && slack === 0) returnFreedMemory();
   };
   // oxlint-disable-next-line no-restricted-globals -- The timer of a `Clock` would keep the process alive.
-  setInterval(adjust, PERIOD_MS).unref();
+  setInterval(adjust, WRITES.periodMs).unref();
 }
 
 function allowSlack(bytes: number): void {
