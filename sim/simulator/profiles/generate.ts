@@ -2,7 +2,7 @@
 
 import { generateForDefinitions } from "../raft/definitions.ts";
 import { generateForMistakes } from "../raft/mistakes.ts";
-import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
+import { withDeployment } from "../schedule/deployment.ts";
 import { withOtherOptions } from "../schedule/different-options.ts";
 import { generateForRaft, generateWith, type GenerateOptions } from "../schedule/generate.ts";
 import { withMissedChange } from "../schedule/generate-members.ts";
@@ -80,9 +80,7 @@ function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptio
 /** Deploys a version of the machine in a fifth of the seeds. */
 function withVersions(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate versions");
-  return rng.chance(170_000)
-    ? withSteadyCalls(withDeployment(schedule, rng.chance(300_000)))
-    : schedule;
+  return rng.chance(170_000) ? withDeployment(schedule, rng.chance(300_000)) : schedule;
 }
 
 /** Lets services read through their members, most often if they can use leases. */

@@ -1,6 +1,6 @@
 /** Draws the schedules of the profile `releases`: short runs that deploy, withdraw or roll back one kind of edit, and do little else. */
 
-import { withDeployment, withSteadyCalls } from "../schedule/deployment.ts";
+import { withDeployment } from "../schedule/deployment.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import { withFeatures } from "../store/features/plans.ts";
@@ -40,7 +40,7 @@ export function generateForReleases(seed: number, options: GenerateOptions): Sch
   if (rollsBack && seed % 2 === 1) return withFeatures(withRepairedRollback(base), [tables]);
   const deployed = withDeployment(base, rollsBack);
   if (seed % 4 !== 0) return withFeatures(deployed, [tables]);
-  if (seed % 8 === 0) return withSteadyCalls(deployed);
+  if (seed % 8 === 0) return deployed;
   const workers = [0, 1, 2].map((key) => {
     const id = drawn.operations.length + 1 + key;
     return {

@@ -4,9 +4,6 @@ import { Rng } from "../util/random.ts";
 import type { Action } from "./action.ts";
 import type { Schedule } from "./schedule.ts";
 
-/** The `key` of a program of the type `"ledger"` that makes commands without a rest. */
-export const STEADY_LEDGER = 1000;
-
 /**
  * Restarts one node after the other, from `deployAtMs` on. After each restart, the leadership goes to that node and then to the last one, because
  * old code does its harm when it runs after new code. With `rollsBack`, some or all nodes get the new code, and then the old code again.
@@ -34,18 +31,6 @@ export function withDeployment(schedule: Schedule, rollsBack = false): Schedule 
   });
   const back = rollsBack && { rollBackAtMs: Math.floor((deployAtMs + durationMs) / 2) };
   return { ...schedule, ...back, deployAtMs, faults: [...faults, ...added] };
-}
-
-/** Adds calls of the ledger to a deployment, from the restart that gives the new version its majority on. */
-export function withSteadyCalls(schedule: Schedule): Schedule {
-  const { nodes, faults, operations } = schedule;
-  const restarts = faults.slice(-3 * nodes).filter(({ action }) => action.type === "crash");
-  const firstId = Math.max(0, ...operations.map(({ id }) => id)) + 1;
-  const added = restarts.slice(Math.floor(nodes / 2)).flatMap(({ when }, at) => {
-    const call = { id: firstId + at, client: 0, key: STEADY_LEDGER, deadlineMs: 1000 };
-    return when.type === "at" ? { ...call, type: "ledger" as const, atMs: when.atMs } : [];
-  });
-  return { ...schedule, operations: [...operations, ...added] };
 }
 
 /** Repeats operations shortly before each step of a deployment, so that each leader gets some. */

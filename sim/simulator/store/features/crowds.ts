@@ -8,7 +8,7 @@ import { Rng } from "../../util/random.ts";
 import { LEASE_TTL_MS, says, withoutFrames, type Process } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { END_SCHEDULES } from "./jobs/end-schedules.ts";
-import { STEADY_LEDGER } from "../../schedule/deployment.ts";
+import { STEADY_LEDGER } from "./ledger/ledger.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
 
 /** `name` is for the keys and queues of this crowd alone. */

@@ -2,7 +2,6 @@
 
 import type { RaftError } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import { STEADY_LEDGER } from "../../../schedule/deployment.ts";
 import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./machine.ts";
 import type { Change, Plan, Run } from "./machine.ts";
 import { broken, says, type Process, type Step } from "../../clients/process.ts";
@@ -10,6 +9,9 @@ import type { Feature } from "../feature.ts";
 import { LedgerChecks, type LedgerAnswer } from "./ledger-checks.ts";
 import type { Schedule } from "../../../schedule/schedule.ts";
 import { Rng } from "../../../util/random.ts";
+
+/** The `key` of a program of the type `"ledger"` that makes commands without a rest. */
+export const STEADY_LEDGER = 1000;
 
 const CHANGES: readonly Change[] = ["small", "small", "large", "delete", "delete"];
 
