@@ -15,8 +15,8 @@ const THRESHOLD_BYTES = 128 * 1024;
 /** Growth of the heap between two full collections. By default, V8 lets it grow to four times its live size. */
 const GROWTH_PERCENT = 25;
 
-/** Writes are heavy in each period in which the log gets this many bytes. */
-const HEAVY = { bytes: 4 * MIB, periodMs: 1000 };
+/** The slack is `factor` times the bytes that the log gets in a period, beyond `lightBytes`. So full collections stay rare at any rate. */
+const WRITES = { periodMs: 1000, lightBytes: 4 * MIB, factor: 3 };
 
 /** Maximum bytes of garbage and freed memory that heavy writes may add. */
 const MAX_SLACK_BYTES = 256 * MIB;
@@ -35,14 +35,15 @@ export function saveMemory(): void {
   const adjust = (): void => {
     const former = slack;
     const most = Math.max(0, Math.min(MAX_SLACK_BYTES, spareMemory() / 4));
+    const wanted = WRITES.factor * (bytes - WRITES.lightBytes);
     // It falls slowly, so that a short pause does not end it.
-    slack = bytes >= HEAVY.bytes ? most : Math.max(0, slack - most / 4);
+    slack = Math.min(most, Math.max(0, wanted, slack - most / 4));
     bytes = 0;
     if (former + slack > 0) allowSlack(slack);
     if (former > 0 && slack === 0) returnFreedMemory();
   };
   // oxlint-disable-next-line no-restricted-globals -- The timer of a `Clock` would keep the process alive.
-  setInterval(adjust, HEAVY.periodMs).unref();
+  setInterval(adjust, WRITES.periodMs).unref();
 }
 
 function allowSlack(bytes: number): void {
