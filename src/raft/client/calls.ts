@@ -78,6 +78,8 @@ export class Calls {
   /**
    * Sends a command, which must not be changed afterwards. `options` are checked against `rules`. Rejects with `RAFT_LOST` if the current
    * timeline differs from `conditions.timeline`.
+   *
+   * @internal
    */
   propose<Value>(
     command: Uint8Array | string,
