@@ -2,6 +2,7 @@
 
 import { randomBytes } from "node:crypto";
 import { cp, mkdir, readdir, readFile, rename, rm, stat, writeFile } from "node:fs/promises";
+import { createRequire } from "node:module";
 import { join } from "node:path";
 import koffi from "koffi";
 import { expect, onTestFinished, test, vi } from "vitest";
@@ -524,4 +525,27 @@ test("the estimate of a snapshot's size is within a fifth", async () => {
   for await (const chunk of tables.snapshot()) bytes += chunk.length;
 
   expect(Math.abs((await files.estimateSnapshot()) / bytes - 1)).toBeLessThan(0.2);
+});
+
+// In classic-level 3.0.0, `Iterator::cache_` of binding.cc has the last page until a garbage collection finalizes the iterator.
+test.for([
+  { reverse: false, expected: 20 },
+  { reverse: true, expected: undefined },
+])("the last page of a closed iterator is one small record, with %o", async (keys) => {
+  const { store } = await opened("any");
+  const records = Array.from(
+    { length: 30 },
+    (_, at) => [`r${at}`, Buffer.alloc(2000 - at)] as const,
+  );
+  await store.batch(records, { sync: false });
+  const iterator = createRequire(import.meta.url)("classic-level/iterator.js") as {
+    Iterator: { prototype: { nextv: () => Promise<unknown[]> } };
+  };
+  const nextv = vi.spyOn(iterator.Iterator.prototype, "nextv");
+  onTestFinished(() => nextv.mockRestore());
+
+  for await (const page of store.pages({ start: "r", end: "s", ...keys }))
+    if (page.length === keys.expected) break;
+
+  expect(nextv.mock.settledResults.at(-1)?.value).toHaveLength(1);
 });
