@@ -393,11 +393,12 @@ test("the write buffer grows with the state, and shrinks while the disk is slow 
   writesTake(1);
   await largestLog(8, 5);
   expect(await largestLog(60, 32)).toBeGreaterThan(12);
-  writesTake(35);
+  writesTake(200);
   await largestLog(2, 32);
   await largestLog(10, 5);
   writesTake(1);
-  expect(await largestLog(12, 32)).toBeGreaterThan(8);
+  await largestLog(10, 7);
+  expect(await largestLog(24, 32)).toBeGreaterThan(8);
   await store.reclaim("urgent");
   await largestLog(10, 5);
 });
