@@ -29,7 +29,7 @@ metadata:
 spec:
   serviceName: quorate
   replicas: 3
-  # The first members found the cluster together. One after the other, the first one would never be ready.
+  # The first members bootstrap the cluster together. One after the other, the first one would never be ready.
   podManagementPolicy: Parallel
   # DNS caches keep an answer for 30 seconds. An update must take longer, so that each answer has a pod that still runs.
   minReadySeconds: 15

@@ -6,7 +6,7 @@ import { defaultRaftOptions, Raft, storedStateOf } from "quorate/core";
 const voters = ["a", "b", "c"].map((id) => ({ id, address: `${id}:1` }));
 const servers = new Map(voters.map(({ id }, seed) => {
   const raft = Raft.open({ ...defaultRaftOptions, id, seed }, storedStateOf(), 0);
-  raft.step(0, { type: "found", configuration: { clusterUid: "demo", voters, votersOutgoing: [], learners: [] } });
+  raft.step(0, { type: "bootstrap", configuration: { clusterUid: "demo", voters, votersOutgoing: [], learners: [] } });
   // The disk has the entries by their index, and the bytes of each snapshot by its id. The state is a number.
   return [id, { id, raft, total: 0, disk: { hardState: undefined, snapshot: undefined, log: new Map(), snapshots: new Map() } }];
 }));

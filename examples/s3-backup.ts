@@ -9,7 +9,7 @@
 // To restore a backup, start empty instances, and pipe it from any client of S3. The names sort by time:
 //
 //   rclone lsf s3:shop-backups
-//   rclone cat s3:shop-backups/NAME | npx quorate found shop.internal:7000 --jobs run --backup -
+//   rclone cat s3:shop-backups/NAME | npx quorate bootstrap shop.internal:7000 --jobs run --backup -
 
 import { createHash } from "node:crypto";
 import type { Hash } from "node:crypto";
@@ -32,7 +32,7 @@ export function s3Client(options: S3ClientConfig): S3Client {
 
 /**
  * Uploads a backup, deletes all but the last `keep` of this cluster, and returns its name. The backups of other clusters stay, so a cluster
- * that was founded empty by mistake cannot delete those of the lost one. A restore creates another cluster, too.
+ * that was bootstrapped empty by mistake cannot delete those of the lost one. A restore creates another cluster, too.
  */
 export async function backUp(db: Client, client: S3Client, Bucket: string, keep = 7): Promise<string> {
   const { clusterUid } = await db.waitForLeader();

@@ -228,7 +228,7 @@ function buildsOf(clusters: Clusters): ReadonlySet<Build> {
 async function startShop(clusters: Clusters, build: Build, shop: Shop): Promise<EmbeddedShop> {
   const system = new EmbeddedShop(build, shop);
   await clusters.add(Promise.resolve(system));
-  await system.found();
+  await system.bootstrap();
   return system;
 }
 

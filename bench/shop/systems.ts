@@ -37,7 +37,7 @@ export class EmbeddedShop implements ShopSystem {
   readonly #build: Build;
   readonly #shop: Shop;
   readonly #services: Child[] = [];
-  #founders: readonly string[] = [];
+  #initialMembers: readonly string[] = [];
 
   constructor(build: Build, shop: Shop) {
     this.name = build.name;
@@ -56,13 +56,13 @@ export class EmbeddedShop implements ShopSystem {
   }
 
   /** Starts three instances, and resolves when they are ready. */
-  async found(): Promise<void> {
+  async bootstrap(): Promise<void> {
     const base = await freeBasePort(3);
-    this.#founders = [0, 1, 2].map((n) => `127.0.0.1:${base + n}`);
-    for (const address of this.#founders) await this.#start(address);
+    this.#initialMembers = [0, 1, 2].map((n) => `127.0.0.1:${base + n}`);
+    for (const address of this.#initialMembers) await this.#start(address);
     await promisify(execFile)(process.execPath, [
       commandOf(this.#build),
-      "found",
+      "bootstrap",
       `127.0.0.1:${base}`,
     ]);
     for (const service of this.#services) await service.untilApplied();
@@ -79,7 +79,7 @@ export class EmbeddedShop implements ShopSystem {
   async upgrade(follower: 0 | 1): Promise<Child> {
     const at = this.#services.flatMap(({ isLeader }, n) => (isLeader ? [] : n))[follower] ?? 0;
     await this.#services[at]?.kill();
-    const service = await this.#start(this.#founders[at] ?? "", at, { migrates: true });
+    const service = await this.#start(this.#initialMembers[at] ?? "", at, { migrates: true });
     await service.untilApplied();
     return service;
   }
@@ -91,7 +91,7 @@ export class EmbeddedShop implements ShopSystem {
     code: Pick<ServiceOptions, "migrates"> = {},
   ): Promise<Child> {
     const data = join(this.folder, String(at + 1));
-    const place = { data, address, discover: this.#founders };
+    const place = { data, address, discover: this.#initialMembers };
     const service = await startService({
       build: this.#build.folder,
       shop: this.#shop,

@@ -36,11 +36,11 @@ const launch = (address: string) => start(`n${(instances += 1)}`, address);
  * grows with time, and with each member that comes and goes.
  */
 const running: Service[] = [];
-const founders = await Promise.all(endpoints.map(launch));
+const initialMembers = await Promise.all(endpoints.map(launch));
 const operator = MemberClient.connect(endpoints[0] as string);
-await operator.found();
+await operator.bootstrap();
 await operator.close();
-for (const service of founders) {
+for (const service of initialMembers) {
   await service.ready;
   running[(await service.call("leads")) ? "unshift" : "push"](service);
 }

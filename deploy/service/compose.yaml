@@ -2,7 +2,7 @@
 #
 #   echo "QUORATE_SECRET=$(quorate secret)" > .env
 #   docker compose up --detach
-#   docker compose exec shop quorate found shop:7000      # once in the life of the cluster
+#   docker compose exec shop quorate bootstrap shop:7000      # once in the life of the cluster
 #   docker compose up --detach --scale shop=5
 #
 # Keep at least three containers. Each has a volume without a name, which outlasts "stop" and an update with "up", but not "down".

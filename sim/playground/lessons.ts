@@ -110,7 +110,7 @@ const replication: Lesson = {
   ),
   steps: [
     [
-      "Each row of cells is the log of one node. Entry 1 founds the cluster and lists its members. Entry 2 is the no-op with which n1 began its term. n5 has just crashed.",
+      "Each row of cells is the log of one node. Entry 1 bootstraps the cluster and lists its members. Entry 2 is the no-op with which n1 began its term. n5 has just crashed.",
       isDown(n5),
       has(n1, { lastIndex: 2 }),
     ],
@@ -373,7 +373,7 @@ const members: Lesson = {
   id: "members",
   title: "A change of the members",
   schedule: script(
-    { nodes: 5, founders: 3, durationMs: 1400 },
+    { nodes: 5, initialMembers: 3, durationMs: 1400 },
     { 700: changeVoters(n1, n2, n3, n4, n5) },
   ),
   steps: [

@@ -1,6 +1,6 @@
 /** Exports of `quorate/raft`: a member for a state machine of your own, its storages, tables and transports, and their interfaces. */
 
-export type { FoundingRecord } from "./core/founding.ts";
+export type { BootstrapRecord } from "./core/bootstrap.ts";
 export type { PeerStatus } from "./core/status.ts";
 export type { LogIndex, Role, Term } from "./core/types.ts";
 export { isRaftError, RaftError } from "./errors.ts";

@@ -151,7 +151,7 @@ const peerMessages = format<PeerMessage>(
       { ...head, number: 2, progress: 5, checksum: { level: 1, parts: [part] }, problem: "why" },
     ],
     Verdict: [{ ...route, verification }],
-    Founding: [{ ...route, state: { id: n1.id, names: ["n1", "n2"], clusterUid: "", record } }],
+    Bootstrap: [{ ...route, state: { id: n1.id, names: ["n1", "n2"], clusterUid: "", record } }],
   },
   (message) => Buffer.concat(encodeMessage(message)),
   decodeMessage,
@@ -229,7 +229,7 @@ export const FORMATS: Readonly<Record<string, Format>> = {
     {
       change: [{ change: { add: [{ ...leader, learner: true }], remove: ["n3"] }, repeated: true }],
       cancel: [{}],
-      found: [{}],
+      bootstrap: [{}],
       restore: [{ stateMachine: "counter", index: 41, term: 3, time: 900, logBytes: 33 }],
       ready: [{}],
       transfer: [{ target: "n2", from: "n1" }],

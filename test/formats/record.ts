@@ -9,7 +9,7 @@ import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { join } from "node:path";
 import { readBackup, writeBackup } from "../../src/raft/storage/backup-file.ts";
-import { foundCluster } from "../../src/tools/admin/found.ts";
+import { bootstrapCluster } from "../../src/tools/admin/bootstrap.ts";
 import { MemberClient } from "../../src/raft/client/member-client.ts";
 import { encode } from "../../src/raft/codec/msgpack.ts";
 import { storeIn } from "../../src/store/embed/member.ts";
@@ -243,7 +243,7 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
 async function record(target: string): Promise<void> {
   const { ids, calls, commands } = await runMember(target);
   await age(join(target, "member"));
-  await foundCluster(
+  await bootstrapCluster(
     storageIn(join(target, "restored")),
     MEMBER,
     await readBackup(join(target, BACKUP)),

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { afterEach, describe, expect, onTestFinished, test } from "vitest";
 import { readBackup } from "../../src/raft/storage/backup-file.ts";
 import { verifyLog } from "../../src/tools/admin/log.ts";
-import { foundCluster } from "../../src/tools/admin/found.ts";
+import { bootstrapCluster } from "../../src/tools/admin/bootstrap.ts";
 import { storeIn } from "../../src/store/embed/member.ts";
 import type { Tables } from "../../src/raft/interfaces/tables.ts";
 import { TO_MEMBER } from "../../src/raft/util/address.ts";
@@ -70,7 +70,7 @@ async function folderFrom(version: string, source: string): Promise<string> {
   const folder = mkdtempSync(join(tmpdir(), "quorate-formats-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const path = join(ROOT, version, source);
-  if (source === BACKUP) await foundCluster(storageIn(folder), MEMBER, await readBackup(path));
+  if (source === BACKUP) await bootstrapCluster(storageIn(folder), MEMBER, await readBackup(path));
   else cpSync(path, folder, { recursive: true });
   return folder;
 }

@@ -82,11 +82,11 @@ test("a log that cannot be read gets a code, not an error of the system", async 
   await expect(verifyFormat(folder)).rejects.toMatchObject({ code: "RAFT_STORAGE_FAILED" });
 });
 
-test("quorate found refuses a backup of 0.3.0, says what to do, and writes nothing", async () => {
+test("quorate bootstrap refuses a backup of 0.3.0, says what to do, and writes nothing", async () => {
   const folder = join(await temporaryFolder(), "n1");
   const place = ["--id", "n1", "--address", "127.0.0.1:1", "--data", folder];
 
-  expect(await errorOf("found", "--backup", OLD_BACKUP, ...place)).toMatch(REFUSAL);
+  expect(await errorOf("bootstrap", "--backup", OLD_BACKUP, ...place)).toMatch(REFUSAL);
 
   expect(contentAround(folder)).toEqual([]);
 });

@@ -47,7 +47,7 @@ interface Framework extends Recipe {
   /** All that a machine needs to run the build. */
   readonly deployed: readonly string[];
   /** Whether the build runs the module that calls `embed`. */
-  readonly foundsCluster: boolean;
+  readonly bootstrapsCluster: boolean;
   /** Adds routes for `HANDLERS`, as the guide says. */
   readonly addHandlers?: (service: Service) => void;
 }
@@ -77,7 +77,7 @@ const EXPRESS: Framework = {
   extensions: [".js", ".ts"],
   build: "npm run build",
   deployed: ["dist", "node_modules", "package.json"],
-  foundsCluster: false,
+  bootstrapsCluster: false,
 };
 
 const NEXT: Framework = {
@@ -88,7 +88,7 @@ const NEXT: Framework = {
   extensions: [".ts", ".ts"],
   build: "npm run build",
   deployed: [".next/standalone"],
-  foundsCluster: true,
+  bootstrapsCluster: true,
   addHandlers: (service) =>
     service.write(
       "app/[...all]/route.ts",
@@ -124,7 +124,7 @@ const FRAMEWORKS: Readonly<Record<string, Framework>> = {
     shop: "server/machines/shop.ts",
     workers: "server/plugins/db.ts",
     deployed: [".output"],
-    foundsCluster: false,
+    bootstrapsCluster: false,
     addHandlers: (service) => {
       // Nuxt renders pages for all paths that have no route of their own.
       const code = `import { db } from "~~/server/plugins/db";${routeOf("Nuxt")}`;
@@ -139,7 +139,7 @@ const FRAMEWORKS: Readonly<Record<string, Framework>> = {
     shop: "app/shop.ts",
     workers: "app/db.server.ts",
     deployed: ["build", "server.js", "node_modules", "package.json", "app/shop.ts"],
-    foundsCluster: false,
+    bootstrapsCluster: false,
     addHandlers: (service) => {
       service.write("app/all.ts", `import { db } from "./db.server";${routeOf("React Router")}`);
       service.edit("app/routes.ts", "[", '[route("*", "all.ts"), ');
@@ -320,13 +320,13 @@ async function expectHandlers(origin: string): Promise<void> {
 /** Builds the service, and runs three instances from a copy in an empty folder. Kills the leader, and stops the others. */
 async function expectWorkingBuild(
   service: Service,
-  { build, deployed, foundsCluster, addHandlers }: Framework,
+  { build, deployed, bootstrapsCluster, addHandlers }: Framework,
 ): Promise<void> {
   addHandlers?.(service);
   expect(await service.sh(build)).not.toMatch(/warning/i);
-  expect(existsSync(join(service.folder, "quorate-data"))).toBe(foundsCluster);
+  expect(existsSync(join(service.folder, "quorate-data"))).toBe(bootstrapsCluster);
   const machine = await temporaryFolder();
-  for (const path of [...deployed, ...(foundsCluster ? ["quorate-data"] : [])])
+  for (const path of [...deployed, ...(bootstrapsCluster ? ["quorate-data"] : [])])
     cpSync(join(service.folder, path), join(machine, path), {
       recursive: true,
       verbatimSymlinks: true,
@@ -336,7 +336,7 @@ async function expectWorkingBuild(
 
   const [port, memberPort] = [await freePorts(), await freePorts()];
   const instances = IDS.map((id, at) => {
-    // The first instance has the default folder, which the build may have founded.
+    // The first instance has the default folder, which the build may have bootstrapped.
     const QUORATE_DATA = at === 0 ? "" : join(machine, id);
     const environment = {
       ...memberEnvironment(id, memberPort),
@@ -350,7 +350,7 @@ async function expectWorkingBuild(
     return { id, port: port + at, running: service.start(scripts.start, environment, machine) };
   });
   for (const each of instances) await answers(each.running, each.port, each.id, "A1 belongs to n1");
-  expect(instances[0]?.running.output.includes("Its data was moved")).toBe(foundsCluster);
+  expect(instances[0]?.running.output.includes("Its data was moved")).toBe(bootstrapsCluster);
   if (addHandlers !== undefined) await expectHandlers(`http://127.0.0.1:${port}`);
 
   const client = connect(IDS.map((_, at) => `127.0.0.1:${memberPort + at}`));

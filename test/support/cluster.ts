@@ -74,7 +74,7 @@ export class Cluster<Result = number, Query = undefined, Answer = readonly strin
     return cluster;
   }
 
-  /** Founds a cluster, then stops the member `id`. It is behind when it is booted again. */
+  /** Bootstraps a cluster, then stops the member `id`. It is behind when it is booted again. */
   static async startWithout(id: string, options: ClusterOptions = {}): Promise<Cluster> {
     const cluster = await Cluster.start(options);
     await cluster.leader();

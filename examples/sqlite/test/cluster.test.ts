@@ -81,7 +81,7 @@ test("an overflow of AUTOINCREMENT stops no member, and status, members, backup 
   const file = join(cluster.folder, "backup");
   await cluster.quorate("backup", file);
   const restored = await Cluster.create(t, ["n1"]);
-  await restored.quorate("found", "--backup", file, "--id", "n1", "--address", restored.addresses.n1, "--data", join(restored.folder, "n1"));
+  await restored.quorate("bootstrap", "--backup", file, "--id", "n1", "--address", restored.addresses.n1, "--data", join(restored.folder, "n1"));
   restored.start("n1");
   assert.deepEqual(await restored.db.query("transfers", { after: 0 }, PATIENT), transfers);
   assert.equal((await transfer(restored))[0].id, 3);

@@ -60,7 +60,7 @@ export class Cluster {
   readonly db;
   log = "";
 
-  /** Starts no member. n4 has an address, but is no founder. */
+  /** Starts no member. n4 has an address, but is not an initial member. */
   static async create(t: TestContext, ids = ["n1", "n2", "n3"]): Promise<Cluster> {
     const addresses: Record<string, string> = {};
     for (const id of [...ids, "n4"]) addresses[id] = `127.0.0.1:${await freePort()}`;

@@ -96,7 +96,7 @@ function stepCard(player: Player, lesson: Lesson): Card {
   const nextUs = stepsUs[at + 1];
   const backUs = stepsUs.findLast((stepUs) => stepUs < timeUs);
   const before = player.isComplete
-    ? "The nodes start, found the cluster and elect their first leader."
+    ? "The nodes start, bootstrap the cluster and elect their first leader."
     : "The cluster starts …";
   const onward =
     lesson.bug === undefined ? lessonAfter(lesson) : link("See the bug", `bug=${lesson.bug}`);

@@ -150,7 +150,7 @@ export async function scenario(options: ScenarioOptions, script: Script): Promis
   const schedule = {
     ...emptySchedule(nodes + spares),
     seed,
-    founders: nodes,
+    initialMembers: nodes,
     liveness: true,
     snapshot,
     raft: { ...tuning },

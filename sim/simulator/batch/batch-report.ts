@@ -58,7 +58,7 @@ const FAULT_GROUPS: Readonly<Record<string, RegExp>> = {
   "disk faults": /disk|-fail|quota|bit-rot|damage|lose-batch/,
   "clock faults": /^clock/,
   "actions of an operator": /member|change|^move|short-list|new-cluster|recover|restore|transfer/,
-  "actions of a platform": /^(?:found|launch|close|kill|second|deploy)/,
+  "actions of a platform": /^(?:bootstrap|launch|close|kill|second|deploy)/,
   "bursts of writes": /^propose/,
   "network faults": /./,
 };

@@ -27,8 +27,8 @@ export interface FaultWorld {
   readonly mayDamage: (slot: number, damages: readonly Damage[], isBudgeted: boolean) => boolean;
   /** Whether a quorum of intact members remains if this one loses its disk. */
   readonly canSpare: (slot: number) => boolean;
-  /** Whether the cluster is founded. */
-  readonly isFounded: () => boolean;
+  /** Whether the cluster is bootstrapped. */
+  readonly isBootstrapped: () => boolean;
   readonly onDamage: (slot: number, damages: readonly Damage[]) => void;
   /** Creates an empty disk for a node. */
   readonly newDisk: (slot: number) => SimDisk;
@@ -41,7 +41,7 @@ export interface FaultWorld {
   /** Called with the bytes of a backup that a member has made at a log index. */
   readonly onBackup: (view: NodeView, index: LogIndex, chunks: readonly Uint8Array[]) => void;
   /** Called after `onNewCluster` if the disk of its first member has the state after these entries. */
-  readonly onRecovered: (founder: NodeView, entries: readonly Entry[]) => void;
+  readonly onRecovered: (firstMember: NodeView, entries: readonly Entry[]) => void;
   /** Sets how long a node stays down if it stops itself. */
   readonly expectStop: (slot: number, downMs: number) => void;
   /** The node that leads the highest term, if any. */

@@ -53,9 +53,9 @@ async function runWithOperator(simulation: Simulation): Promise<readonly number[
     process.listed = Infinity;
   }
   const { configuration } = simulation.safety.ghost;
-  if (configuration === undefined && !canFound(processes)) return [];
+  if (configuration === undefined && !canBootstrap(processes)) return [];
   const core =
-    simulation.schedule.founders === undefined
+    simulation.schedule.initialMembers === undefined
       ? chooseCore(simulation)
       : await settleMembers(simulation, (slots) => heal(simulation, slots));
   // With damage beyond the budget, too few members remain for a quorum.
@@ -219,7 +219,7 @@ export async function checkAgreement(
 
 /**
  * Chooses a random majority of the voters from those with an intact disk. A node that may have lost its state comes on top, because
- * the others must have a newer state than the start of its log. Founding a cluster needs all nodes. Returns nothing if there is no
+ * the others must have a newer state than the start of its log. Bootstrapping a cluster needs all nodes. Returns nothing if there is no
  * majority.
  */
 function chooseCore(simulation: Simulation): readonly number[] {
@@ -234,9 +234,9 @@ function chooseCore(simulation: Simulation): readonly number[] {
   const slots = sound.map(({ slot }) => slot).filter((slot) => slot !== fragile);
   const rng = new Rng(schedule.seed, "core");
   const quorum = Math.floor(configuration.voters.length / 2) + 1;
-  const isFounded = sound.some(({ durable }) => durable.clusters.size > 0);
-  if (slots.length < quorum || !isFounded) return [];
-  // Until the first entry is committed, maybe only one member knows that the cluster is founded.
+  const isBootstrapped = sound.some(({ durable }) => durable.clusters.size > 0);
+  if (slots.length < quorum || !isBootstrapped) return [];
+  // Until the first entry is committed, maybe only one member knows that the cluster is bootstrapped.
   const isNew = safety.ghost.golden.lastIndex === 0;
   const size = isNew ? slots.length : rng.between(quorum, slots.length);
   const core = rng.shuffled(slots).slice(0, size);
@@ -245,11 +245,11 @@ function chooseCore(simulation: Simulation): readonly number[] {
 }
 
 /** Whether no member waits for a coordinator that has lost its disk. An operator would have to delete all disks. */
-function canFound(processes: readonly SimProcess[]): boolean {
+function canBootstrap(processes: readonly SimProcess[]): boolean {
   const disks = processes.map(({ disk }) => disk.durable);
   const coordinator = disks[0]?.storeId.slice(0, 8);
-  return disks.every(({ founding }) => {
-    const first = founding?.members[0]?.id;
+  return disks.every(({ bootstrap }) => {
+    const first = bootstrap?.members[0]?.id;
     return first === undefined || first.endsWith(`/${coordinator}`);
   });
 }

@@ -55,7 +55,7 @@ export function observedStorage(
       staged.delete(id);
       return storage.dropSnapshot(id);
     },
-    recordFounding: (record) => observed(storage.recordFounding(record)),
+    recordBootstrap: (record) => observed(storage.recordBootstrap(record)),
     // The simulated disk has no place for the copy, but the node must still produce it.
     async keepAside({ chunks }) {
       for await (const _ of chunks);

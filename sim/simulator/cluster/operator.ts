@@ -5,7 +5,7 @@
  */
 
 import { idOf } from "../schedule/schedule.ts";
-import { nameOf } from "../../../src/raft/core/founding.ts";
+import { nameOf } from "../../../src/raft/core/bootstrap.ts";
 import {
   has,
   isElectable,
@@ -179,7 +179,7 @@ export class Operator {
     const process = processes[slot];
     if (process === undefined) return;
     crash(slot);
-    process.replaceDisk(newDisk(slot), ghost().isFounded);
+    process.replaceDisk(newDisk(slot), ghost().isBootstrapped);
     process.name = name;
     later(RENEWAL_US, () => start(slot));
   }

@@ -1,15 +1,15 @@
 /**
  * The platform of the profile `platform`, which takes the place of the operator. It starts, closes and kills instances that have the option
- * `discover`, runs their name server, and asks them to found the cluster. Each node is a place for one instance at a time.
+ * `discover`, runs their name server, and asks them to bootstrap the cluster. Each node is a place for one instance at a time.
  *
- * `one-cluster`: if two lists of founders overlap, only one cluster gets a majority. A third list can undo this (`core/founding.ts`).
+ * `one-cluster`: if two lists of initial members overlap, only one cluster gets a majority. A third list can undo this (`core/bootstrap.ts`).
  * An empty instance that finds two clusters joins neither.
  * `handover-before-leave`: `leave` hands over the vote.
  */
 
 import { messageOf } from "../../../src/raft/errors.ts";
 import { lastConfiguration, membersOf } from "../../../src/raft/core/membership.ts";
-import type { FoundingRecord } from "../../../src/raft/core/founding.ts";
+import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
 import type { Configuration, Member, NodeId } from "../../../src/raft/core/types.ts";
 import type { NodeOptions } from "../../../src/raft/node/node.ts";
 import type { SimDisk } from "../disk/disk.ts";
@@ -38,7 +38,7 @@ interface PlatformWorld {
   readonly later: (delayUs: number, run: () => void) => void;
 }
 
-type Cluster = Pick<FoundingRecord, "clusterUid" | "members">;
+type Cluster = Pick<BootstrapRecord, "clusterUid" | "members">;
 
 export class Platform {
   readonly model: PlatformModel;
@@ -59,7 +59,7 @@ export class Platform {
   readonly #startedAt = new Map<number, number>();
   /** While the name leads to a second cluster: the disks that were added since then. */
   #undecided: Set<SimDisk> | undefined;
-  /** The different lists of founders so far. */
+  /** The different lists of initial members so far. */
   readonly #lists = new Set<string>();
   #launches = 0;
   /** The cluster that the checks follow. */
@@ -71,7 +71,7 @@ export class Platform {
     this.isGentle =
       schedule.network.tailPpm + schedule.network.lossPpm === 0 &&
       schedule.faults.every(({ action }) =>
-        ["found", "launch", "close", "deploy"].includes(action.type),
+        ["bootstrap", "launch", "close", "deploy"].includes(action.type),
       );
     this.#world = world;
     this.#ghost = world.ghost;
@@ -119,8 +119,8 @@ export class Platform {
     const inTurn = [...instances.filter(({ slot }) => slot >= from), ...instances];
     const chosen = [...new Set(inTurn)].slice(0, "count" in action ? action.count : 1);
     switch (action.type) {
-      case "found":
-        return chosen.filter((each) => this.#foundUntilLed(each));
+      case "bootstrap":
+        return chosen.filter((each) => this.#bootstrapUntilLed(each));
       case "launch":
         return Array.from({ length: action.count }).flatMap(() => this.launch() ?? []);
       case "close":
@@ -176,11 +176,11 @@ export class Platform {
     process.isLost = true;
   }
 
-  /** Asks an instance to found the cluster. Returns false if it does not run. */
-  found({ node, slot }: SimProcess): boolean {
+  /** Asks an instance to bootstrap the cluster. Returns false if it does not run. */
+  bootstrap({ node, slot }: SimProcess): boolean {
     const note = (text: string): void =>
-      this.#world.recorder.emit({ type: "operator", node: slot, text: `found: ${text}` });
-    node?.found().then(
+      this.#world.recorder.emit({ type: "operator", node: slot, text: `bootstrap: ${text}` });
+    node?.bootstrap().then(
       () => note("done"),
       (error: unknown) => note(messageOf(error)),
     );
@@ -193,25 +193,25 @@ export class Platform {
     return this.#ghost.openConfigurations.every((each) => isQuorum(each, (id) => ids.has(id)));
   }
 
-  /** Whether a majority of the founders has this cluster or its founding record on a disk. */
+  /** Whether a majority of the initial members has this cluster or its bootstrap record on a disk. */
   canWork({ clusterUid, members }: Cluster): boolean {
     const holders = this.#among(members).filter(
       ({ disk: { durable } }) =>
         durable.clusters.has(clusterUid) ||
-        (durable.clusters.size === 0 && durable.founding?.clusterUid === clusterUid),
+        (durable.clusters.size === 0 && durable.bootstrap?.clusterUid === clusterUid),
     );
     return 2 * holders.length > members.length;
   }
 
   /**
-   * Call it before the checks look at a node. They follow one cluster, but a second one can be founded from a partial answer of the name
+   * Call it before the checks look at a node. They follow one cluster, but a second one can be bootstrapped from a partial answer of the name
    * server. The platform then destroys one of them, as the log of the instances asks.
    */
   onTurn(process: SimProcess): void {
     const first = lastOf(process);
-    const { founding } = process.disk.durable;
-    if (first?.clusterUid === "" && founding !== undefined)
-      this.#lists.add(founding.members.map(({ id }) => id).join());
+    const { bootstrap } = process.disk.durable;
+    if (first?.clusterUid === "" && bootstrap !== undefined)
+      this.#lists.add(bootstrap.members.map(({ id }) => id).join());
     const old = this.#cluster;
     const isUndecided = !this.isHealed && this.#undecided?.has(process.disk) === true;
     if (isUndecided && first?.clusterUid === old?.clusterUid)
@@ -226,13 +226,13 @@ export class Platform {
     if (old !== undefined && (this.#ghost.leaders.size > 0 || this.canWork(old))) {
       const common = next.members.find(({ id }) => old.members.some((each) => each.id === id));
       if (common !== undefined && this.canWork(next) && this.#lists.size <= 2) {
-        const text = `${common.id} has founded two clusters that both have a majority`;
+        const text = `${common.id} has bootstrapped two clusters that both have a majority`;
         this.#ghost.report("one-cluster", text, process.slot);
       }
       return this.#disown(process);
     }
     this.#cluster = next;
-    this.#ghost.isFounded = false;
+    this.#ghost.isBootstrapped = false;
     for (const each of this.instances) {
       const inMemory = lastOf(each)?.clusterUid;
       if (old && (inMemory === old.clusterUid || each.disk.durable.clusters.has(old.clusterUid)))
@@ -278,12 +278,12 @@ export class Platform {
   }
 
   /** Repeats the request at other instances, without waiting for its end. */
-  #foundUntilLed(process: SimProcess): boolean {
+  #bootstrapUntilLed(process: SimProcess): boolean {
     this.#world.later(this.#rng.between(1, 10) * this.#timeoutUs, () => {
       if (this.#ghost.leaders.size === 0 && this.instances.length > 0)
-        this.#foundUntilLed(this.#rng.pick(this.instances));
+        this.#bootstrapUntilLed(this.#rng.pick(this.instances));
     });
-    return this.found(process);
+    return this.bootstrap(process);
   }
 
   #kill(process: SimProcess, keepsName: boolean): boolean {
@@ -334,7 +334,7 @@ export class Platform {
   #checkLeft(process: SimProcess, hasSuccessor: boolean): void {
     this.#world.look(process);
     const { voters = [], votersOutgoing = [] } = this.#ghost.configuration ?? {};
-    // A founder without a log cannot know that it votes.
+    // An initial member without a log cannot know that it votes.
     const hasLog = process.disk.durable.clusters.size > 0;
     const isVoter = hasLog && this.#among([...voters, ...votersOutgoing]).includes(process);
     if (isVoter && hasSuccessor)

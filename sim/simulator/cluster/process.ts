@@ -127,7 +127,7 @@ export class SimProcess {
   hasOtherOptions = false;
   /** Whether all further starts have the usual options. */
   keepsUsualOptions = false;
-  /** Whether the node waits until the cluster adds it, instead of founding one. */
+  /** Whether the node waits until the cluster adds it, instead of bootstrapping one. */
   #joins: boolean;
   readonly #parts: ProcessParts;
   #incarnations = 0;
@@ -142,7 +142,7 @@ export class SimProcess {
     this.slot = slot;
     this.name = idOf(slot);
     this.disk = disk;
-    this.#joins = slot >= (schedule.founders ?? schedule.nodes);
+    this.#joins = slot >= (schedule.initialMembers ?? schedule.nodes);
     const { offsetUs, driftPpm } = schedule.clocks[slot] ?? { offsetUs: 0, driftPpm: 0 };
     this.usualDriftPpm = driftPpm;
     this.applyUs = schedule.clocks[slot]?.applyUs ?? 0;
@@ -230,14 +230,14 @@ export class SimProcess {
   }
 
   /**
-   * Gives the node an empty disk, and so makes it another member. The node must be down. `isFounded`: whether it can only join the
+   * Gives the node an empty disk, and so makes it another member. The node must be down. `isBootstrapped`: whether it can only join the
    * cluster now.
    */
-  replaceDisk(disk: SimDisk, isFounded: boolean): void {
+  replaceDisk(disk: SimDisk, isBootstrapped: boolean): void {
     this.disk = disk;
     this.#diskAside = undefined;
     this.isLost = false;
-    if (this.#parts.schedule.founders !== undefined && isFounded) this.#joins = true;
+    if (this.#parts.schedule.initialMembers !== undefined && isBootstrapped) this.#joins = true;
   }
 
   /** Returns the log and the state machine of this node, which must be down. Neither is opened yet. */
@@ -340,7 +340,7 @@ export class SimProcess {
       this.release = release;
       const observer = this.#machineObserver(incarnation, observe);
       if (this.isForeign && this.disk.durable.lastIndex === 0)
-        await foundElsewhere(storage(), this.name, this.#parts.places(), stateMachine.name);
+        await bootstrapElsewhere(storage(), this.name, this.#parts.places(), stateMachine.name);
       const slow = slowed(
         misreading(stateMachine, () => this.misreads),
         () => this.#applying(actor),
@@ -387,9 +387,9 @@ export class SimProcess {
       const others = first.filter((other) => other.slot !== slot);
       return { join: others.map((other) => other.address), address };
     }
-    const limit = isComplete ? listed : Math.min(listed, schedule.founders ?? Infinity);
+    const limit = isComplete ? listed : Math.min(listed, schedule.initialMembers ?? Infinity);
     const members = new Map([[name, address]]);
-    // Before its first start, a founder knows only the names that the nodes had then.
+    // Before its first start, an initial member knows only the names that the nodes had then.
     for (const other of isComplete ? places() : first) {
       const isListed = other.slot < limit && other.slot !== slot;
       if (isListed && !members.has(other.name)) members.set(other.name, other.address);
@@ -495,7 +495,7 @@ function startNode({ schedule, place, rng, ...parts }: NodeParts): Promise<RaftN
  * Writes the first entry of another cluster to an empty disk. Its members have the same names and addresses. Each node gets a
  * cluster of its own, so that the foreign members never elect a leader.
  */
-async function foundElsewhere(
+async function bootstrapElsewhere(
   storage: Storage,
   name: string,
   places: readonly Place[],

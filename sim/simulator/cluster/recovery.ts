@@ -11,13 +11,13 @@ import { isRaftError } from "../../../src/raft/errors.ts";
 import { UNNAMED, type CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 import { idOf } from "../../../src/raft/parts/peer-addresses.ts";
-import { foundFrom } from "../../../src/raft/parts/first-snapshot.ts";
+import { bootstrapFrom } from "../../../src/raft/parts/first-snapshot.ts";
 import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
 import { backupOfStorage, mostRecent, type Survivor } from "../../../src/raft/node/survivors.ts";
 import { causesOf } from "../engine/recorder.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { NodeView } from "../safety/ghost.ts";
-import { checkBackup, checkChoices, checkFounder, entriesOf } from "../safety/recovery.ts";
+import { checkBackup, checkChoices, checkFirstMember, entriesOf } from "../safety/recovery.ts";
 import type { Choose } from "../safety/recovery.ts";
 import type { Action } from "../schedule/action.ts";
 import type { Rng } from "../util/random.ts";
@@ -61,7 +61,7 @@ export function recover(
         const { process, view } = source;
         const captured = await rescue(source);
         const entries = entriesOf(world.ghost(), view);
-        await found(world, actor, { process, captured, entries }, rng);
+        await bootstrap(world, actor, { process, captured, entries }, rng);
       }
       for (const { storage } of disks) await storage.close();
     }),
@@ -110,7 +110,7 @@ export function restore(
     );
     const origin = { process, captured: { ...captured, chunks: inTurn(chunks) }, entries };
     world.later(afterMs * 1000, () =>
-      offline(world, downMs, (actor) => found(world, actor, origin, rng)),
+      offline(world, downMs, (actor) => bootstrap(world, actor, origin, rng)),
     );
   };
   node
@@ -185,7 +185,7 @@ function chooseAmong(disks: readonly OpenedDisk[]): Choose {
 }
 
 /** Writes the first disk of a new cluster, and gives all other nodes empty ones. */
-async function found(
+async function bootstrap(
   world: FaultWorld,
   actor: Actor,
   { process, captured, entries }: Origin,
@@ -203,14 +203,14 @@ async function found(
   process.replaceDisk(world.newDisk(slot), true);
   const { storage } = process.offlineData(actor);
   const options = { wallTime, random: () => rng.fraction() };
-  await foundFrom(storage, { clusterId: CLUSTER_ID, name, address }, captured, options);
+  await bootstrapFrom(storage, { clusterId: CLUSTER_ID, name, address }, captured, options);
 
   const { durable } = process.disk;
-  const founder = { slot, id: idOf(name, durable.storeId), durable };
-  if (!checkFounder(old, founder, { address, last: entries.at(-1), used })) return;
+  const firstMember = { slot, id: idOf(name, durable.storeId), durable };
+  if (!checkFirstMember(old, firstMember, { address, last: entries.at(-1), used })) return;
   world.network.loseAll();
   world.onNewCluster();
-  world.onRecovered(founder, entries);
+  world.onRecovered(firstMember, entries);
   for (const other of all(world)) if (other !== slot) world.operator.renew(other);
 }
 

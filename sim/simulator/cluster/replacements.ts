@@ -41,10 +41,10 @@ function replaceDisk(
   process: SimProcess,
 ): Effect | undefined {
   const { slot } = process;
-  if (process.isForeign || foundsAlone(world, process.listed, slot) || !world.canSpare(slot))
+  if (process.isForeign || bootstrapsAlone(world, process.listed, slot) || !world.canSpare(slot))
     return undefined;
   world.crash(slot);
-  process.replaceDisk(world.newDisk(slot), world.isFounded());
+  process.replaceDisk(world.newDisk(slot), world.isBootstrapped());
   world.later(downMs * 1000, () => world.start(slot));
   return { nodes: [slot] };
 }
@@ -116,14 +116,14 @@ function lendAddress(world: FaultWorld, process: SimProcess): Effect | undefined
   };
 }
 
-/** Restarts a node with a list that lacks some members. All lists have the first member, so only one cluster can be founded. */
+/** Restarts a node with a list that lacks some members. All lists have the first member, so only one cluster can be bootstrapped. */
 function shortenList(
   world: FaultWorld,
   { count }: Extract<Action, { type: "short-list" }>,
   process: SimProcess,
 ): Effect | undefined {
   const isBlank = process.disk.durable.clusters.size === 0;
-  if (isBlank && foundsAlone(world, count, process.slot)) return undefined;
+  if (isBlank && bootstrapsAlone(world, count, process.slot)) return undefined;
   const restartWith = (listed: number): void => {
     world.crash(process.slot);
     process.listed = listed;
@@ -133,9 +133,13 @@ function shortenList(
   return { nodes: [process.slot], end: () => restartWith(Infinity) };
 }
 
-/** Whether the first node would found a second cluster with an empty disk, because it has a list of one. */
-function foundsAlone({ processes, isFounded }: FaultWorld, count: number, slot: number): boolean {
-  return slot === 0 && count <= 1 && processes.length > 1 && isFounded();
+/** Whether the first node would bootstrap a second cluster with an empty disk, because it has a list of one. */
+function bootstrapsAlone(
+  { processes, isBootstrapped }: FaultWorld,
+  count: number,
+  slot: number,
+): boolean {
+  return slot === 0 && count <= 1 && processes.length > 1 && isBootstrapped();
 }
 
 /** Crashes all nodes and starts a new cluster with empty disks at their addresses. Clients are not notified. */
@@ -146,7 +150,7 @@ export function replaceCluster(
   const nodes = all(world);
   for (const slot of nodes) world.crash(slot);
   for (const process of world.processes)
-    process.replaceDisk(world.newDisk(process.slot), world.isFounded());
+    process.replaceDisk(world.newDisk(process.slot), world.isBootstrapped());
   world.network.loseAll();
   world.onNewCluster();
   world.later(downMs * 1000, () => nodes.forEach((slot) => world.start(slot)));

@@ -37,13 +37,13 @@ export async function settleMembers(
     // A change to no voters at all never ends, which violates `member-changes-end`.
     .filter(({ voters }) => voters.length > 0);
   if (!open.every((each) => isQuorum(each, (id) => simulation.isSound(id)))) return [];
-  // The only disk that knew of the founding may be lost.
+  // The only disk that knew of the bootstrap may be lost.
   const { golden, configuration: last } = safety.ghost;
-  const isFounded = last?.voters.some(({ id }) => hasData(simulation, id)) ?? true;
-  if (!isFounded) return [];
+  const isBootstrapped = last?.voters.some(({ id }) => hasData(simulation, id)) ?? true;
+  if (!isBootstrapped) return [];
 
   const all = processes.map(({ slot }) => slot);
-  // Until the first entry is committed, maybe only one member knows that the cluster is founded.
+  // Until the first entry is committed, maybe only one member knows that the cluster is bootstrapped.
   const down = golden.lastIndex === 0 ? [] : spareNodes(simulation, open);
   heal(all.filter((slot) => !down.includes(slot)));
   await checkAnswers(simulation, down);

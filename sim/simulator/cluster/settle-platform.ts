@@ -1,10 +1,10 @@
 /**
- * The start of the liveness phase in the profile `platform`. `discovery-settles`: after the faults, a founding succeeds and each `leave` ends. Then the
+ * The start of the liveness phase in the profile `platform`. `discovery-settles`: after the faults, a bootstrap succeeds and each `leave` ends. Then the
  * cluster heals itself: all instances are members at their current addresses, the voters are alive and spread over the zones, and
  * the changes stop.
  */
 
-import { nameOf } from "../../../src/raft/core/founding.ts";
+import { nameOf } from "../../../src/raft/core/bootstrap.ts";
 import { Rng } from "../util/random.ts";
 import type { Platform } from "./platform.ts";
 import type { SimProcess } from "./process.ts";
@@ -12,8 +12,8 @@ import type { Simulation } from "./simulation.ts";
 
 /** Time limits, in minimum election timeouts. */
 const CLOSED_WITHIN = 100;
-const FOUND_EVERY = 40;
-const FOUND_ATTEMPTS = 3;
+const BOOTSTRAP_EVERY = 40;
+const BOOTSTRAP_ATTEMPTS = 3;
 const HEALED_WITHIN = 100;
 /** A dead learner is dropped within this time, and a voter that was sick can vote again. */
 const FORGOTTEN_WITHIN = 130;
@@ -45,7 +45,7 @@ export async function settlePlatform(
     platform.fill();
     return closing() === undefined;
   };
-  // A founder without a leader cannot know whether it is needed, so its grace period ends.
+  // An initial member without a leader cannot know whether it is needed, so its grace period ends.
   for (const each of platform.instances)
     if (ghost.leaders.size === 0 && platform.isClosing(each)) {
       simulation.crash(each.slot);
@@ -55,13 +55,13 @@ export async function settlePlatform(
     return fail(`${closing()?.name} does not finish leaving`);
 
   for (let attempt = 0; ghost.leaders.size === 0; attempt += 1) {
-    if (attempt === FOUND_ATTEMPTS)
-      return fail(`no cluster after ${attempt} requests to found one`);
+    if (attempt === BOOTSTRAP_ATTEMPTS)
+      return fail(`no cluster after ${attempt} requests to bootstrap one`);
     for (const each of platform.instances) if (isStranded(platform, each)) platform.destroy(each);
     platform.fill();
     await within(1, () => false);
-    platform.instances.some((each) => platform.found(each));
-    await within(FOUND_EVERY, () => ghost.leaders.size > 0);
+    platform.instances.some((each) => platform.bootstrap(each));
+    await within(BOOTSTRAP_EVERY, () => ghost.leaders.size > 0);
   }
   platform.fill();
 
@@ -80,14 +80,14 @@ export async function settlePlatform(
   return safety.violation === undefined ? platform.instances.map(({ slot }) => slot) : [];
 }
 
-/** Whether an instance waits for founders that are gone. Its log asks to replace it. */
+/** Whether an instance waits for initial members that are gone. Its log asks to replace it. */
 function isStranded(platform: Platform, { disk: { durable } }: SimProcess): boolean {
-  const { founding, clusters } = durable;
-  if (founding === undefined) return false;
-  if (clusters.size > 0) return !platform.canWork(founding);
+  const { bootstrap, clusters } = durable;
+  if (bootstrap === undefined) return false;
+  if (clusters.size > 0) return !platform.canWork(bootstrap);
   const ids = platform.instances.map((each) => platform.idOf(each));
-  const left = founding.members.filter(({ id }) => ids.includes(id));
-  return left[0] !== founding.members[0] && 2 * left.length <= founding.members.length;
+  const left = bootstrap.members.filter(({ id }) => ids.includes(id));
+  return left[0] !== bootstrap.members[0] && 2 * left.length <= bootstrap.members.length;
 }
 
 /** Returns what the committed configuration still lacks. */

@@ -5,7 +5,7 @@
 
 import { damages, type Damage } from "../engine/trace.ts";
 import type { Entry, EntryId, HardState, LogIndex, Term } from "../../../src/raft/core/types.ts";
-import type { FoundingRecord } from "../../../src/raft/core/founding.ts";
+import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
 import type { Change, Checkpoint, SnapshotMark } from "../../../src/raft/storage/log/format.ts";
 import { decodeEntries, EntryHeads } from "../../../src/raft/codec/log-entries.ts";
 
@@ -31,8 +31,8 @@ export class DurableState {
   snapshot: SnapshotMark | undefined;
   /** `""` until a process has opened the disk. */
   storeId: string = "";
-  /** The founding record. */
-  founding: FoundingRecord | undefined;
+  /** The bootstrap record. */
+  bootstrap: BootstrapRecord | undefined;
   /** The uids of the clusters whose configurations were ever on this disk. */
   readonly clusters: Set<string> = new Set();
   /** Damage by a fault that was not overwritten since, by the name of the damaged part. */
@@ -84,7 +84,7 @@ export class DurableState {
     const former = this.#former();
     const { hardState, compacted } = NOTHING;
     Object.assign(this, { hardState, compacted, lastIndex: 0, snapshot: undefined });
-    this.founding = undefined;
+    this.bootstrap = undefined;
     this.#terms = [];
     this.#missingTo = 0;
     const written: Entry[] = [];
@@ -130,8 +130,8 @@ export class DurableState {
   }
 
   /** Takes the state from the checkpoint at the start of the log. */
-  #begin({ hardState, founding, snapshot, compacted, lastIndex, runs }: Checkpoint): void {
-    Object.assign(this, { hardState, founding, compacted, lastIndex });
+  #begin({ hardState, bootstrap, snapshot, compacted, lastIndex, runs }: Checkpoint): void {
+    Object.assign(this, { hardState, bootstrap, compacted, lastIndex });
     if (snapshot.meta.id !== "") this.snapshot = snapshot;
     for (const { term, firstIndex } of runs)
       for (let index = firstIndex; index <= lastIndex; index += 1) this.#terms[index] = term;
@@ -140,8 +140,8 @@ export class DurableState {
 
   /** Returns the entries of the change. */
   #apply(change: Change): readonly Entry[] {
-    const { founding, truncateFrom, snapshot, entries, compactTo, hardState } = change;
-    if (founding !== undefined) this.founding = founding;
+    const { bootstrap, truncateFrom, snapshot, entries, compactTo, hardState } = change;
+    if (bootstrap !== undefined) this.bootstrap = bootstrap;
     if (truncateFrom !== undefined) this.#truncate(truncateFrom);
     if (snapshot !== undefined) this.#switchTo(snapshot);
     const written = entries?.flatMap((piece) => this.#append(piece)) ?? [];

@@ -1,6 +1,6 @@
 /** Counts the events of a run and passes them to the listener. */
 
-import type { FoundingState } from "../../../src/raft/core/founding.ts";
+import type { BootstrapState } from "../../../src/raft/core/bootstrap.ts";
 import type { RaftState } from "../../../src/raft/core/state.ts";
 import { isRaftError, messageOf } from "../../../src/raft/errors.ts";
 import type { Fault } from "../schedule/schedule.ts";
@@ -287,13 +287,13 @@ export function textOf(message: PeerMessage): string {
     case "ClockQuestion":
     case "ClockReport":
       return "";
-    case "Founding":
-      return foundingText(message.state);
+    case "Bootstrap":
+      return bootstrapText(message.state);
   }
 }
 
-function foundingText({ clusterUid, record }: FoundingState): string {
-  if (clusterUid !== "") return "founded";
+function bootstrapText({ clusterUid, record }: BootstrapState): string {
+  if (clusterUid !== "") return "bootstrapped";
   return record === undefined ? "blank" : `prepared for attempt ${record.attempt}`;
 }
 

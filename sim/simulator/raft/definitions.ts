@@ -159,7 +159,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
     };
     if (schedule.deployAtMs !== undefined)
       scheduler.after(1000 * (schedule.durationMs - 1), KIND.fault, undefined, finishRelease);
-    if (schedule.founders === undefined && !hasBrokenMember(schedule))
+    if (schedule.initialMembers === undefined && !hasBrokenMember(schedule))
       void administer(world, {
         onAnswer: (who, answer) => this.#checkAnswer(who, remoteAnswer(answer), NOTHING),
         look: (who, slot) => void this.#look(who, world.nodeAt(slot)).catch(ignore),
@@ -514,8 +514,10 @@ async function recordsOf(machine: Machine): Promise<string> {
   return text;
 }
 
-function hasBrokenMember({ seed, programSeed = seed, nodes, founders }: Schedule): boolean {
-  return nodes >= 3 && founders === undefined && new Program(programSeed).features.has("broken");
+function hasBrokenMember({ seed, programSeed = seed, nodes, initialMembers }: Schedule): boolean {
+  return (
+    nodes >= 3 && initialMembers === undefined && new Program(programSeed).features.has("broken")
+  );
 }
 
 /** In half of its seeds, the broken code works until its member leads. */

@@ -87,8 +87,8 @@ export function faultText(action: Action, nodes: readonly number[]): string {
 
 function platformText(action: PlatformAction, all: string): string {
   switch (action.type) {
-    case "found":
-      return `${all} is asked to found the cluster`;
+    case "bootstrap":
+      return `${all} is asked to bootstrap the cluster`;
     case "launch":
       return `new instances start on ${all}`;
     case "close":

@@ -96,7 +96,7 @@ export interface ReportData {
   readonly bars?: readonly ServiceBar[];
 }
 
-const LEGEND_OF_MEMBERS = `<span><i style="--c:#a5805a"></i>founding</span> <span><i style="--c:#7c3aed"></i>votes</span> <span><i style="--c:#1d6fd8"></i>entries</span> <span><i style="--c:#0f8a7e"></i>snapshots</span>
+const LEGEND_OF_MEMBERS = `<span><i style="--c:#a5805a"></i>bootstrap</span> <span><i style="--c:#7c3aed"></i>votes</span> <span><i style="--c:#1d6fd8"></i>entries</span> <span><i style="--c:#0f8a7e"></i>snapshots</span>
 <span><i style="--c:#9aa4b2"></i>heartbeats</span> <span><i class="answer"></i>responses</span> <span><b class="crash">×</b>lost</span>
 <span><b class="commit">▲</b>commit</span> <span><b class="append">■</b>append</span> <span><b class="crash">✖</b>crash</span>
 <span><s class="leader"></s>leader</span> <span><s class="candidate"></s>candidate</span> <span><s class="follower"></s>follower, one colour per term</span>

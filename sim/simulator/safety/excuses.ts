@@ -12,7 +12,7 @@ export type Happened = (...events: readonly string[]) => boolean;
 
 /** The events of which each excuse needs one. If there are none, the check has found the described state itself. */
 export const EXCUSES = {
-  /** The liveness phase is left out, because the disks that are left cannot elect a leader or found a cluster. */
+  /** The liveness phase is left out, because the disks that are left cannot elect a leader or bootstrap a cluster. */
   lostMajority: [],
   /** A member restarts with a healed state, in place of an operator's rescue, because several members have read a damaged record and no voter has a whole copy. */
   damagedCopies: [],

@@ -79,7 +79,7 @@ export class Ghost {
   /** The option `ephemeralDisk`. */
   mayShrink = false;
   /** Whether the first entry was on a disk. */
-  isFounded = false;
+  isBootstrapped = false;
   readonly #views = new Map<NodeId, NodeView>();
   readonly #entries = new Map<number, { readonly entry: Entry; readonly previousTerm: Term }>();
   readonly #votes = new Map<NodeId, Map<Term, NodeId>>();
@@ -96,9 +96,9 @@ export class Ghost {
     return this.#now();
   }
 
-  /** The last committed configuration, or that of the first entry. `undefined` until the cluster is founded. */
+  /** The last committed configuration, or that of the first entry. `undefined` until the cluster is bootstrapped. */
   get configuration(): Configuration | undefined {
-    const first = this.isFounded ? this.configurations[0] : undefined;
+    const first = this.isBootstrapped ? this.configurations[0] : undefined;
     return this.golden.configuration ?? first?.configuration;
   }
 
@@ -116,9 +116,9 @@ export class Ghost {
    * Begins a cluster that was recovered or restored: the snapshot of its first member has the state after these entries of the old one.
    * No-op entries fill the gap up to the index of the snapshot.
    */
-  inherit(founder: NodeView, entries: readonly Entry[]): void {
-    const meta = founder.durable.snapshot?.meta;
-    if (meta === undefined) throw new RangeError(`${founder.id} has no snapshot`);
+  inherit(firstMember: NodeView, entries: readonly Entry[]): void {
+    const meta = firstMember.durable.snapshot?.meta;
+    if (meta === undefined) throw new RangeError(`${firstMember.id} has no snapshot`);
     const { lastIncluded, time, configuration: logged } = meta;
     if (lastIncluded.term >= MAX_TERM)
       throw new RangeError(`the term ${lastIncluded.term} is too high for the checks`);
@@ -133,10 +133,10 @@ export class Ghost {
       ...common,
       configuration: logged.configuration,
     } as const;
-    this.isFounded = true;
+    this.isBootstrapped = true;
     this.seen(first, lastIncluded.term);
     commit(first);
-    this.add(founder);
+    this.add(firstMember);
   }
 
   /** Adds a member whose process has opened its disk. Does nothing if it is known. `only-voters-vote`: an id belongs to a single disk. */
@@ -176,8 +176,8 @@ export class Ghost {
   /** Remembers an entry and the term of its predecessor. Returns what was remembered first for this term and index. */
   seen(entry: Entry, previousTerm: Term): { readonly entry: Entry; readonly previousTerm: Term } {
     const key = keyOf(entry);
-    // After a crash, the coordinator may found the cluster with another entry, if no disk has the first one.
-    if (entry.index === 1 && !this.isFounded) {
+    // After a crash, the coordinator may bootstrap the cluster with another entry, if no disk has the first one.
+    if (entry.index === 1 && !this.isBootstrapped) {
       this.#entries.delete(key);
       this.configurations.length = 0;
     }

@@ -64,7 +64,7 @@ export function checkWritten(ghost: Ghost, view: NodeView, written: readonly Ent
       return;
     }
     checkEntry(ghost, view, entry, previousTerm);
-    ghost.isFounded = true;
+    ghost.isBootstrapped = true;
   }
 }
 

@@ -8,7 +8,7 @@
  * The checks compute the expected members without the code under test.
  */
 
-import { nameOf } from "../../../src/raft/core/founding.ts";
+import { nameOf } from "../../../src/raft/core/bootstrap.ts";
 import type {
   Configuration,
   ConfigurationEntry,

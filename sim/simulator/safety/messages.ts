@@ -9,7 +9,7 @@
 
 import type { AppendEntries } from "../../../src/raft/core/message.ts";
 import type { EntryId, NodeId, Term } from "../../../src/raft/core/types.ts";
-import type { FoundingMessage, PeerMessage } from "../../../src/raft/interfaces/transport.ts";
+import type { BootstrapMessage, PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { Verification } from "../../../src/raft/interfaces/verification.ts";
 import { describeVerification } from "../../../src/raft/parts/verification/verdict.ts";
 import { deepEqual } from "../util/deep-equal.ts";
@@ -56,7 +56,7 @@ export class MessageChecks {
     if (message.type === "Verdict") return this.#checkVerdict(view, message.verification);
     const { slot } = view;
     if (this.#failed.get(slot)?.isKnown === true) this.#checkSilence(view, message);
-    if (message.type === "Founding") return this.#checkFounding(view, message);
+    if (message.type === "Bootstrap") return this.#checkBootstrap(view, message);
     this.#checkTerm(view, message);
     if (this.silent.includes(slot)) this.#checkRest(view, message);
     if (isForElection(message) && view.durable.clusters.size === 0) {
@@ -163,15 +163,15 @@ export class MessageChecks {
     this.#ghost.report("silent-after-failed-write", text, view.slot);
   }
 
-  /** Checks that the founding record and the cluster in a message are on the sender's disk. */
-  #checkFounding(view: NodeView, { state }: FoundingMessage): void {
+  /** Checks that the bootstrap record and the cluster in a message are on the sender's disk. */
+  #checkBootstrap(view: NodeView, { state }: BootstrapMessage): void {
     const { record, clusterUid } = state;
-    const { founding, clusters } = view.durable;
+    const { bootstrap, clusters } = view.durable;
     const isThere =
-      (record === undefined || deepEqual(record, founding)) &&
+      (record === undefined || deepEqual(record, bootstrap)) &&
       (clusterUid === "" || clusters.has(clusterUid));
     if (isThere) return;
-    const text = `${view.id} sends a founding record or a cluster that is not on its disk`;
+    const text = `${view.id} sends a bootstrap record or a cluster that is not on its disk`;
     this.#ghost.report(this.#durability(view), text, view.slot);
   }
 

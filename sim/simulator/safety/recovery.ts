@@ -9,7 +9,7 @@
  * The checks read the disks and the memory of the ghost, without the code under test.
  */
 
-import { nameOf } from "../../../src/raft/core/founding.ts";
+import { nameOf } from "../../../src/raft/core/bootstrap.ts";
 import type {
   Configuration,
   Entry,
@@ -83,7 +83,7 @@ export function entriesOf(ghost: Ghost, { durable }: NodeView): readonly Entry[]
  * Checks the disk of the first member of a new cluster, which continues after the entry `last`. `ghost` is that of the old cluster, and
  * `used` the highest number that it has used as a log index or a term. Returns whether the disk is correct.
  */
-export function checkFounder(
+export function checkFirstMember(
   ghost: Ghost,
   { id, slot, durable }: NodeView,
   { address, last, used }: { address: string; last: Entry | undefined; used: number },

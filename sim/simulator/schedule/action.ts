@@ -17,8 +17,8 @@ export type FaultProfile =
 
 /** The actions of a platform. `count` instances are the target and those after it. */
 export type PlatformAction =
-  /** Asks the target to found the cluster, and then other instances, until there is a leader. */
-  | { readonly type: "found"; readonly target: Target }
+  /** Asks the target to bootstrap the cluster, and then other instances, until there is a leader. */
+  | { readonly type: "bootstrap"; readonly target: Target }
   /** Starts instances with new names and empty disks. */
   | { readonly type: "launch"; readonly count: number }
   /** Lets instances leave and stop. With `downMs` they start again; otherwise their disks are deleted. */
@@ -43,7 +43,15 @@ export type PlatformAction =
   | { readonly type: "deploy"; readonly surge: number; readonly isHasty: boolean };
 
 export function isPlatformAction(action: Action): action is PlatformAction {
-  const types = ["found", "launch", "close", "kill", "kill-successor", "second-cluster", "deploy"];
+  const types = [
+    "bootstrap",
+    "launch",
+    "close",
+    "kill",
+    "kill-successor",
+    "second-cluster",
+    "deploy",
+  ];
   return types.includes(action.type);
 }
 
@@ -306,7 +314,7 @@ export type DamagedRecords = (typeof DAMAGED_RECORDS)[number];
 
 export type ActionType = Action["type"];
 
-/** Faults that replace a disk, a member or the cluster, or disturb its founding. */
+/** Faults that replace a disk, a member or the cluster, or disturb its bootstrap. */
 export type ReplacementType =
   | "replace-disk"
   | "foreign-member"

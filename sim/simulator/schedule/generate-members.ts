@@ -277,7 +277,7 @@ function drawMoves(rng: Rng, { nodes, durationMs }: FaultContext): readonly Draf
   });
 }
 
-/** Lets some nodes start late. A cluster is only founded when all its first members are up. */
+/** Lets some nodes start late. A cluster is only bootstrapped when all its first members are up. */
 function drawLateStarts(rng: Rng, { nodes }: FaultContext): readonly Draft[] {
   if (!rng.chance(200_000)) return [];
   const downMs = rng.pick([1000, 3000]);

@@ -28,7 +28,7 @@ export function generateForPlatform(seed: number, options: GenerateOptions): Sch
   };
   const draws = new Draws(rng, nodes, base.durationMs);
   const drafts = [
-    ...draws.founding(isGentle),
+    ...draws.bootstrap(isGentle),
     ...draws.some(rng.between(2, 6), () => draws.routine()),
     ...(isGentle ? [] : draws.some(rng.between(1, 8), () => draws.fault())),
     ...(isGentle ? [] : draws.duringChanges()),
@@ -82,10 +82,10 @@ class Draws {
   }
 
   /** Draws up to three requests that race, and faults that interrupt them. */
-  founding(isGentle: boolean): readonly Draft[] {
+  bootstrap(isGentle: boolean): readonly Draft[] {
     const rng = this.#rng;
     const requests = Array.from({ length: rng.between(1, 3) }, (): Draft => {
-      const action = { type: "found", target: rng.below(this.#nodes) } as const;
+      const action = { type: "bootstrap", target: rng.below(this.#nodes) } as const;
       return { when: at(100 + rng.pick([0, 0, 5, 60, 500])), action };
     });
     const faults = Array.from({ length: isGentle ? 0 : rng.pick([0, 1, 2, 3]) }, (): Draft => {
@@ -105,7 +105,7 @@ class Draws {
       { type: "launch", count },
       { type: "close", target, count },
       { type: "close", target, count: rng.pick([1, 2, 7]), downMs: this.#duration() },
-      { type: "found", target },
+      { type: "bootstrap", target },
     ]);
   }
 

@@ -1,5 +1,5 @@
 /**
- * Draws faults that replace a disk, a member or the cluster, or that disturb its founding. Few seeds have them, because what is
+ * Draws faults that replace a disk, a member or the cluster, or that disturb its bootstrap. Few seeds have them, because what is
  * replaced never comes back.
  */
 
@@ -20,7 +20,7 @@ export function drawReplacements(
     ...(isChanging ? [] : drawDisks(rngOf("replaced disks"), context)),
     ...drawLentAddresses(rngOf("lent addresses"), context),
     ...(isChanging ? [] : drawClusters(rngOf("new clusters"), context)),
-    ...drawFoundings(rngOf("foundings"), context),
+    ...drawBootstraps(rngOf("foundings"), context),
   ];
 }
 
@@ -54,8 +54,8 @@ function drawClusters(rng: Rng, { durationMs }: FaultContext): readonly Draft[] 
   return [from(rng.below(durationMs), { type: "new-cluster", downMs })];
 }
 
-function drawFoundings(rng: Rng, context: FaultContext): readonly Draft[] {
-  return rng.chance(100_000) ? rng.pick(FOUNDINGS)(rng, context) : [];
+function drawBootstraps(rng: Rng, context: FaultContext): readonly Draft[] {
+  return rng.chance(100_000) ? rng.pick(BOOTSTRAPS)(rng, context) : [];
 }
 
 function drawTarget(rng: Rng, { nodes }: FaultContext): Target {
@@ -64,33 +64,33 @@ function drawTarget(rng: Rng, { nodes }: FaultContext): Target {
 
 type Pattern = (rng: Rng, context: FaultContext) => readonly Draft[];
 
-const FOUNDINGS: readonly Pattern[] = [growing, differentLists, lateStart, crashingFounders];
+const BOOTSTRAPS: readonly Pattern[] = [growing, differentLists, lateStart, crashingMembers];
 
 const from = (atMs: number, action: Action): Draft => ({ when: { type: "at", atMs }, action });
 
-/** The first member founds a cluster alone. The others start later, with a list of all members. */
-function growing(rng: Rng, { founders, durationMs }: FaultContext): readonly Draft[] {
+/** The first member bootstraps a cluster alone. The others start later, with a list of all members. */
+function growing(rng: Rng, { initialMembers, durationMs }: FaultContext): readonly Draft[] {
   const downMs = rng.pick([10, 1000]);
   return [
     from(0, { type: "short-list", target: 0, count: 1, forMs: rng.below(durationMs) }),
-    ...others(founders, 0).map((target) => from(0, { type: "crash", target, downMs })),
+    ...others(initialMembers, 0).map((target) => from(0, { type: "crash", target, downMs })),
   ];
 }
 
 /** Some members have a shorter list than the others. */
-function differentLists(rng: Rng, { founders }: FaultContext): readonly Draft[] {
-  const count = rng.between(1, founders);
+function differentLists(rng: Rng, { initialMembers }: FaultContext): readonly Draft[] {
+  const count = rng.between(1, initialMembers);
   const forMs = rng.pick([5, 50, 2000]);
-  return others(founders, rng.below(founders))
+  return others(initialMembers, rng.below(initialMembers))
     .filter(() => rng.chance(500_000))
     .map((target) => from(0, { type: "short-list", target, count, forMs }));
 }
 
 /** A member starts for the first time when another one has lost its disk and a third one is down. */
-function lateStart(rng: Rng, { founders }: FaultContext): readonly Draft[] {
-  const late = rng.below(founders);
+function lateStart(rng: Rng, { initialMembers }: FaultContext): readonly Draft[] {
+  const late = rng.below(initialMembers);
   const atMs = rng.between(1000, 4000);
-  const [down = 0, wiped = 0] = rng.shuffled(others(founders, late));
+  const [down = 0, wiped = 0] = rng.shuffled(others(initialMembers, late));
   return [
     from(0, { type: "crash", target: late, downMs: atMs }),
     from(atMs - 2, { type: "crash", target: down, downMs: 3000 }),
@@ -98,10 +98,10 @@ function lateStart(rng: Rng, { founders }: FaultContext): readonly Draft[] {
   ];
 }
 
-/** Members crash or lose their disks while they found the cluster. */
-function crashingFounders(rng: Rng, { founders }: FaultContext): readonly Draft[] {
+/** Members crash or lose their disks while they bootstrap the cluster. */
+function crashingMembers(rng: Rng, { initialMembers }: FaultContext): readonly Draft[] {
   return Array.from({ length: rng.between(1, 4) }, () => {
-    const target = rng.below(founders);
+    const target = rng.below(initialMembers);
     const downMs = rng.pick([1, 20, 1000]);
     return rng.chance(500_000)
       ? from(rng.below(50), { type: "replace-disk", target, downMs })

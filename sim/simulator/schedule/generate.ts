@@ -70,7 +70,7 @@ export function generateWith(
     (wanted === undefined
       ? drawSize(rng("size"))
       : Math.min(7, wanted + rng("size").between(1, 3)));
-  const founders = Math.min(wanted ?? nodes, nodes);
+  const initialMembers = Math.min(wanted ?? nodes, nodes);
   const isTiny = profile === "tiny" || (profile !== "calm" && rng("tiny").chance(250_000));
   const raft = drawRaft(rng("raft"), profile, isTiny);
   const clients = withBalancers(rng("balancers"), drawClients(rng("clients"), nodes, profile));
@@ -83,7 +83,7 @@ export function generateWith(
   const faults = drawFaults(rng, {
     profile,
     nodes,
-    founders,
+    initialMembers,
     durationMs,
     raft,
     snapshot,
@@ -93,7 +93,7 @@ export function generateWith(
     seed,
     profile,
     nodes,
-    ...(wanted === undefined ? {} : { founders }),
+    ...(wanted === undefined ? {} : { initialMembers }),
     durationMs,
     liveness: true,
     raft: { ...raft, ...drawGrace(rng("grace"), raft) },
@@ -121,7 +121,11 @@ export function generateWith(
 /** Whether a schedule of the profile `default` has a pattern that other faults would spoil. */
 export function hasLonePattern(schedule: Schedule): boolean {
   const { seed, nodes } = schedule;
-  const context = { ...schedule, founders: nodes, hasLongSnapshots: hasLongSnapshots(schedule) };
+  const context = {
+    ...schedule,
+    initialMembers: nodes,
+    hasLongSnapshots: hasLongSnapshots(schedule),
+  };
   const rng = (concern: string): Rng => new Rng(seed, `generate ${concern}`);
   return drawLonePattern(rng, { ...context, profile: "default" }) !== undefined;
 }

@@ -7,8 +7,8 @@ import type { Action, Target, FaultProfile } from "./action.ts";
 export interface FaultContext {
   readonly profile: FaultProfile;
   readonly nodes: number;
-  /** Number of nodes that found the cluster. */
-  readonly founders: number;
+  /** Number of nodes that bootstrap the cluster. */
+  readonly initialMembers: number;
   readonly durationMs: number;
   readonly raft: RaftSettings;
   readonly snapshot: Schedule["snapshot"];

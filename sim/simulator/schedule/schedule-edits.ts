@@ -117,9 +117,14 @@ export function keepNodes(schedule: Schedule, kept: readonly number[]): Schedule
   return {
     ...schedule,
     nodes: kept.length,
-    ...(schedule.founders === undefined
+    ...(schedule.initialMembers === undefined
       ? {}
-      : { founders: Math.max(1, kept.filter((node) => node < Number(schedule.founders)).length) }),
+      : {
+          initialMembers: Math.max(
+            1,
+            kept.filter((node) => node < Number(schedule.initialMembers)).length,
+          ),
+        }),
     clocks: kept.flatMap((node) => schedule.clocks[node] ?? []),
     clients: schedule.clients.map((plan) => ({
       ...plan,

@@ -60,7 +60,7 @@ function isLimit([name, value]: [string, unknown]): boolean {
 function problemOf(found: unknown, programs: readonly string[]): string | undefined {
   const {
     nodes,
-    founders = nodes,
+    initialMembers = nodes,
     operations,
     faults,
     disk,
@@ -75,7 +75,8 @@ function problemOf(found: unknown, programs: readonly string[]): string | undefi
   if (!Array.isArray(otherOptions)) return "otherOptions must be a list of { raft, limits }";
   if (!Number.isInteger(nodes) || nodes < 1 || nodes > 7)
     return `nodes must be a whole number from 1 to 7, not ${nodes}`;
-  if (!Number.isInteger(founders) || founders < 1) return "founders must be a whole number from 1";
+  if (!Number.isInteger(initialMembers) || initialMembers < 1)
+    return "initialMembers must be a whole number from 1";
   const types = [...CALL_TYPES, ...programs];
   const unknown = operations.findIndex(({ type }) => !types.includes(type));
   if (unknown >= 0) return `operations[${unknown}].type must be one of ${types.join(", ")}`;

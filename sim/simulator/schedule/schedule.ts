@@ -31,9 +31,9 @@ export interface Schedule {
   /** Number of nodes, from 1 to 7. */
   readonly nodes: number;
   /**
-   * The first nodes, which found the cluster. The others wait until the cluster adds them. Without it, all nodes found the cluster.
+   * The first nodes, which bootstrap the cluster. The others wait until the cluster adds them. Without it, all nodes bootstrap the cluster.
    */
-  readonly founders?: number | undefined;
+  readonly initialMembers?: number | undefined;
   /** With it, the nodes have the option `discover`, and a platform takes the place of the operator. */
   readonly platform?: PlatformModel | undefined;
   /** Duration of the safety phase, in which the faults happen. */
@@ -53,7 +53,7 @@ export interface Schedule {
   readonly disk: DiskModel;
   /** Keeps the state of the key-value store on the disks. Without it, the store is in memory. */
   readonly stateOnDisk?: StateModel | undefined;
-  /** Whether nodes get a build with a next format version of the store, which has no new commands. Founders get it when they restart. */
+  /** Whether nodes get a build with a next format version of the store, which has no new commands. Initial members get it when they restart. */
   readonly upgrades?: boolean | undefined;
   /** Members that start from this time on have a higher version of the machines. */
   readonly deployAtMs?: number | undefined;

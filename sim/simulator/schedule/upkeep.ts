@@ -10,8 +10,8 @@ type Draft = Omit<Fault, "id">;
 /** The share of a run at whose start only followers are slow, if they hold read leases. The leader needs two seconds to notice that. */
 const CALM_SHARE = 0.2;
 
-/** Faults up to this time disturb the founding. */
-const FOUNDING_MS = 50;
+/** Faults up to this time disturb the bootstrap. */
+const BOOTSTRAP_MS = 50;
 
 export function withUpkeep(schedule: Schedule): Schedule {
   const { seed, durationMs, stateOnDisk, faults } = schedule;
@@ -42,10 +42,10 @@ function withFlushes({ snapshot, operations }: Schedule): Schedule["snapshot"] {
   return { ...snapshot, everyEntries: Math.min(snapshot.everyEntries ?? Infinity, everyEntries) };
 }
 
-/** Keeps a fault from happening between the founding and `calmMs`. */
+/** Keeps a fault from happening between the bootstrap and `calmMs`. */
 function after<Kind extends Draft>(calmMs: number, fault: Kind): readonly Kind[] {
   const { when } = fault;
-  if (when.type === "at") return when.atMs > FOUNDING_MS && when.atMs < calmMs ? [] : [fault];
+  if (when.type === "at") return when.atMs > BOOTSTRAP_MS && when.atMs < calmMs ? [] : [fault];
   return [{ ...fault, when: { ...when, fromMs: Math.max(when.fromMs, calmMs) } }];
 }
 

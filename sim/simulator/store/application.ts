@@ -27,8 +27,8 @@ import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts"
 export const kvApplication: Application<KeyOperation> = {
   member: ({ schedule, limits, scheduler, slot, clock, store, report, excuses }) => {
     // An upgraded cluster refuses to add a node with the old build.
-    const isFounding = scheduler.nowUs === 0 && slot < (schedule.founders ?? schedule.nodes);
-    const isUpgraded = schedule.upgrades === true && !isFounding;
+    const isInitial = scheduler.nowUs === 0 && slot < (schedule.initialMembers ?? schedule.nodes);
+    const isUpgraded = schedule.upgrades === true && !isInitial;
     const tables = store === undefined ? memoryTables() : durableTables(store, clock, limits);
     // Probes also fill the cache, so half of the seeds have none.
     if (store && report && schedule.seed % 2 === 0)

@@ -110,9 +110,9 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/member/machines/async-queries: lastOf; store/member/machines/query-runner: isCongested, #late, marked;
     store/member/machines/time-limit: get paused, checkAsync, error;`,
   "no generator yet: a cluster from a backup or from older copies of the data": `
-    raft/client/known-cluster: onOtherTimeline; raft/client/member-client: found, upload; raft/core/snapshot: onFoundFrom;
-    raft/node/failures: adviceOn; raft/node/node: isBackup; raft/parts/founding: withBackup;
-    raft/parts/discovery/discovery: #foundFrom, #stage, #untilFilled; raft/server/backup-receiver: add, noUpload;
+    raft/client/known-cluster: onOtherTimeline; raft/client/member-client: bootstrap, upload; raft/core/snapshot: onBootstrapFrom;
+    raft/node/failures: adviceOn; raft/node/node: isBackup; raft/parts/bootstrap: withBackup;
+    raft/parts/discovery/discovery: #bootstrapFrom, #stage, #untilFilled; raft/server/backup-receiver: add, noUpload;
     raft/server/served-connection: #receiveBackup; store/two-phase/abandoned-transactions: #examine;
     store/two-phase/records: adopt;`,
   "no generator yet: these kinds of damage, and repairs that overlap or are interrupted": `

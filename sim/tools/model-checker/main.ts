@@ -7,7 +7,7 @@ import { parseArgs } from "node:util";
 import { messageOf } from "../../../src/raft/errors.ts";
 import { parseInteger } from "../../simulator/util/parse-integer.ts";
 import { explore, type Exploration } from "./explore.ts";
-import { exploreFounding } from "./founding.ts";
+import { exploreBootstrap } from "./bootstrap.ts";
 import { storyOf } from "./story.ts";
 import type { Setup } from "./beginning.ts";
 
@@ -33,15 +33,15 @@ const USAGE = `usage: npm run tool -- explore [options]
   --seconds N      stop after this time (3600)
   --json           print one JSON object
 
-To explore how a cluster is founded instead of a running one:
+To explore how a cluster is bootstrapped instead of a running one:
 
-  --founding LISTS  the list of each member, one letter per name: abc,abc,abc.
+  --bootstrap LISTS the list of each member, one letter per name: abc,abc,abc.
                     ab/abc is a member that may have the other list after a crash
-  --discover        the lists are requests of "quorate found", which may race,
+  --discover        the lists are requests of "quorate bootstrap", which may race,
                     with any number of crashes: abc,abc/bcd,abc/bcd,bcd
   --crashes N       crashes, each with a restart (1)
   --wipes N         lost disks (0)
-  --attempts N      founding records that one member may make (2)
+  --attempts N      bootstrap records that one member may make (2)
   --max-states N    stop after this many states (5000000)
 `;
 
@@ -62,7 +62,7 @@ function main(args: readonly string[]): number {
   }
   let options: Options;
   try {
-    if (args.includes("--founding")) return mainOfFounding(args);
+    if (args.includes("--bootstrap")) return mainOfBootstrap(args);
     options = optionsFrom(args);
   } catch (error) {
     process.stderr.write(`${messageOf(error)}\nTry "npm run tool -- explore --help".\n`);
@@ -80,33 +80,33 @@ function main(args: readonly string[]): number {
   return result.found === undefined ? 0 : 1;
 }
 
-function mainOfFounding(args: readonly string[]): number {
+function mainOfBootstrap(args: readonly string[]): number {
   const { values } = parseArgs({
     args: [...args],
     options: {
       discover: { type: "boolean", default: false },
-      founding: { type: "string", default: "" },
+      bootstrap: { type: "string", default: "" },
       crashes: { type: "string", default: "1" },
       wipes: { type: "string", default: "0" },
       attempts: { type: "string", default: "2" },
       "max-states": { type: "string", default: "5000000" },
     },
   });
-  if (!/^[a-h]+(\/[a-h]+)*(,[a-h]+(\/[a-h]+)*){0,7}$/.test(values.founding))
-    throw new TypeError(`--founding must be lists such as abc,abc,abc, not ${values.founding}`);
+  if (!/^[a-h]+(\/[a-h]+)*(,[a-h]+(\/[a-h]+)*){0,7}$/.test(values.bootstrap))
+    throw new TypeError(`--bootstrap must be lists such as abc,abc,abc, not ${values.bootstrap}`);
   const setup = {
-    lists: values.founding.split(",").map((lists) => lists.split("/")),
+    lists: values.bootstrap.split(",").map((lists) => lists.split("/")),
     crashes: parseBound("crashes", values.crashes),
     wipes: parseBound("wipes", values.wipes),
     attempts: parseBound("attempts", values.attempts),
     discover: values.discover,
   };
   const maxStates = parseInteger("max-states", values["max-states"], 1, 16_000_000);
-  const { states, isWhole, founded, found } = exploreFounding(setup, maxStates);
+  const { states, isWhole, bootstrapped, found } = exploreBootstrap(setup, maxStates);
   const lines = [
     ...(found?.moves ?? []).map((move, at) => `${String(at + 1).padStart(4)}  ${move}`),
     `states    ${states}: ${isWhole ? "all within these bounds" : "not all were explored"}`,
-    `founded   all members belong to a cluster in ${founded} of them`,
+    `cluster   all members belong to a cluster in ${bootstrapped} of them`,
     `verdict   ${found === undefined ? "no property is violated" : `${found.violation.property}: ${found.violation.message}`}`,
   ];
   process.stdout.write(`${lines.join("\n")}\n`);

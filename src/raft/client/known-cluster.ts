@@ -83,7 +83,7 @@ export class KnownCluster {
     if (isCertain) {
       this.rollback ??=
         `the cluster has lost writes that this client has seen (up to log index ${this.#index}), so fencing tokens can repeat. ` +
-        'Its members were probably started from older copies of their data: stop them, run "quorate backup FILE --data DIR --copies", and found a new cluster from it. ' +
+        'Its members were probably started from older copies of their data: stop them, run "quorate backup FILE --data DIR --copies", and bootstrap a new cluster from it. ' +
         "To use the cluster as it is, create a new client";
     }
     this.#timelines += 1;

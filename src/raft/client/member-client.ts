@@ -130,11 +130,11 @@ export class MemberClient implements AsyncDisposable {
   }
 
   /**
-   * Lets the member found a cluster, like `RaftNode.found`, and resolves with its members. The client needs the operator role. The call
+   * Lets the member bootstrap a cluster, like `RaftNode.bootstrap`, and resolves with its members. The client needs the operator role. The call
    * keeps waiting as long as the member responds. It also rejects with an error of the link, or with `RAFT_TIMEOUT`. After the outcome
    * `"unknown"`, call it again.
    */
-  async found({ backup }: { readonly backup?: FirstState | undefined } = {}): Promise<
+  async bootstrap({ backup }: { readonly backup?: FirstState | undefined } = {}): Promise<
     readonly MemberStatus[]
   > {
     const connection = await MemberConnection.open(
@@ -145,11 +145,13 @@ export class MemberClient implements AsyncDisposable {
     );
     try {
       const query = encodeMemberRequest(
-        backup ? { ...backup, type: "restore", logBytes: backup.logBytes ?? 0 } : { type: "found" },
+        backup
+          ? { ...backup, type: "restore", logBytes: backup.logBytes ?? 0 }
+          : { type: "bootstrap" },
       );
-      const founding = connection.request({ type: "members", query });
+      const bootstrapping = connection.request({ type: "members", query });
       const [{ value }] = await Promise.all([
-        founding,
+        bootstrapping,
         backup && upload(connection, backup.chunks),
       ]);
       return membersFrom(value);
@@ -157,7 +159,7 @@ export class MemberClient implements AsyncDisposable {
       const isLost =
         isRaftError(cause, "RAFT_CONNECTION_LOST") || isRaftError(cause, "RAFT_TIMEOUT");
       if (!isLost || cause.outcome !== undefined) throw cause;
-      const text = `the founding may go on, so repeat the request to find out: ${cause.message}`;
+      const text = `the bootstrap may go on, so repeat the request to find out: ${cause.message}`;
       throw new RaftError(cause.code, text, { outcome: "unknown", cause });
     } finally {
       connection.close();

@@ -6,7 +6,7 @@
  */
 
 import assert from "node:assert/strict";
-import type { FoundingRecord } from "../core/founding.ts";
+import type { BootstrapRecord } from "../core/bootstrap.ts";
 import type { Entry, SnapshotMeta, Write } from "../core/types.ts";
 import { emptySnapshot } from "../core/log.ts";
 import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
@@ -63,7 +63,7 @@ const IDENTITY: StorageIdentity = {
   newStoreId: "store-a",
 };
 
-const RECORD: FoundingRecord = {
+const RECORD: BootstrapRecord = {
   clusterUid: "first",
   attempt: 1,
   members: [
@@ -71,7 +71,7 @@ const RECORD: FoundingRecord = {
     { id: "ü/2", address: "[::1]:2" },
   ],
 };
-const NEXT_RECORD: FoundingRecord = {
+const NEXT_RECORD: BootstrapRecord = {
   clusterUid: "second",
   attempt: 2,
   members: [{ id: "a/1", address: "localhost:3" }],
@@ -79,9 +79,9 @@ const NEXT_RECORD: FoundingRecord = {
 
 const LOG_TESTS: Tests<Run> = {
   async "new data holds an empty log without members"(run) {
-    const { state, storeId, founding } = await run.open();
+    const { state, storeId, bootstrap } = await run.open();
     assert.equal(storeId, "store-a");
-    assert.equal(founding, undefined);
+    assert.equal(bootstrap, undefined);
     const empty = { currentTerm: 0, votedFor: undefined, commitIndex: 0, promiseMs: 0 };
     assert.deepEqual(state.hardState, empty);
     assert.deepEqual(state.compacted, { term: 0, index: 0 });
@@ -263,15 +263,15 @@ const LOG_TESTS: Tests<Run> = {
     assert.deepEqual(await run.read(5, 6), ["5:1", "6:1"]);
   },
 
-  async "a founding record survives a reopen until a later one replaces it"(run) {
+  async "a bootstrap record survives a reopen until a later one replaces it"(run) {
     await run.open();
-    await run.storage.recordFounding(RECORD);
-    assert.deepEqual((await run.again()).founding, RECORD);
-    await run.storage.recordFounding(NEXT_RECORD);
-    assert.deepEqual((await run.again()).founding, NEXT_RECORD);
+    await run.storage.recordBootstrap(RECORD);
+    assert.deepEqual((await run.again()).bootstrap, RECORD);
+    await run.storage.recordBootstrap(NEXT_RECORD);
+    assert.deepEqual((await run.again()).bootstrap, NEXT_RECORD);
     await run.write({ entries: [reconfiguration(1, 1, {})] });
-    const { founding, state } = await run.again();
-    assert.deepEqual(founding, NEXT_RECORD);
+    const { bootstrap, state } = await run.again();
+    assert.deepEqual(bootstrap, NEXT_RECORD);
     assert.equal(state.lastIndex, 1);
   },
 
@@ -281,15 +281,15 @@ const LOG_TESTS: Tests<Run> = {
       : "the fixture has no module";
   },
 
-  async "a crash while a founding record is replaced leaves the old or the new one"(run) {
+  async "a crash while a bootstrap record is replaced leaves the old or the new one"(run) {
     if (run.fixture.crash === undefined)
       return "the fixture has no crash, so no case can see a missing sync";
     await run.open();
-    await run.storage.recordFounding(RECORD);
-    const recording = run.storage.recordFounding(NEXT_RECORD).catch(() => undefined);
-    const { founding } = await run.again();
+    await run.storage.recordBootstrap(RECORD);
+    const recording = run.storage.recordBootstrap(NEXT_RECORD).catch(() => undefined);
+    const { bootstrap } = await run.again();
     await recording;
-    return assert.deepEqual(founding, founding?.attempt === 1 ? RECORD : NEXT_RECORD);
+    return assert.deepEqual(bootstrap, bootstrap?.attempt === 1 ? RECORD : NEXT_RECORD);
   },
 
   async "close waits for running writes, and a second close has no effect"(run) {

@@ -1,7 +1,7 @@
 /** Helpers for the cases of the transport conformance suite: members and clients that record their events. */
 
 import assert from "node:assert/strict";
-import type { FoundingState } from "../core/founding.ts";
+import type { BootstrapState } from "../core/bootstrap.ts";
 import type { Heartbeat } from "../core/message.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { silentLogger } from "../util/logging.ts";
@@ -9,7 +9,7 @@ import type {
   ClientLink,
   Connection,
   ConnectionHandler,
-  FoundingMessage,
+  BootstrapMessage,
   Peer,
   PeerIdentity,
   PeerMessage,
@@ -291,7 +291,7 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
   ];
   const bytes = { snapshot, chunk: 1, data: EVERY_BYTE };
   const health = { promiseMs: 200, busy: true, unfit: true, lastApplied: 7 };
-  const messages: readonly Exclude<PeerMessage, FoundingMessage>[] = [
+  const messages: readonly Exclude<PeerMessage, BootstrapMessage>[] = [
     { type: "PreVote", ...base, lastLog: prevLog },
     { type: "PreVoteResponse", ...base, voteGranted: true },
     { type: "PreVoteResponse", ...base, voteGranted: false },
@@ -326,7 +326,7 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
       refusesSnapshots: true,
     },
   ];
-  const state: FoundingState = {
+  const state: BootstrapState = {
     id: from,
     names: ["n1", "n2"],
     record: { clusterUid: "uid", attempt: large, members: CONFIGURATION.voters },
@@ -338,7 +338,7 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     { type: "AnnouncementResponse", from, to, text: "" },
     { type: "ClockQuestion", from, to, askedAt: large },
     { type: "ClockReport", from, to, askedAt: 1, wallTime: large },
-    { type: "Founding", from, to, state },
+    { type: "Bootstrap", from, to, state },
     { type: "Presence", from, to, zone: "east", uptimeMs: large, leavingMs: 7, isEphemeral: true },
     { type: "PresenceResponse", from, to, advice: "linger" },
     { type: "Invitation", from, to, members: CONFIGURATION.voters },

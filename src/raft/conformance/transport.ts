@@ -274,11 +274,11 @@ const PEER_TESTS: Tests<World> = {
     await world.deliver(n1, n2, { ...heartbeat("n1/a", "n2/a"), term: 2 });
   },
 
-  async "a founding message to a name reaches the peer of that name"(world) {
+  async "a bootstrap message to a name reaches the peer of that name"(world) {
     const [n1, n2, n3] = await world.cluster();
-    const founding = messagesOfEveryType("n1/a", "n2").find(({ type }) => type === "Founding");
-    assert(founding !== undefined);
-    assert.deepEqual(plain(await world.deliver(n1, n2, founding)), plain(founding));
+    const bootstrap = messagesOfEveryType("n1/a", "n2").find(({ type }) => type === "Bootstrap");
+    assert(bootstrap !== undefined);
+    assert.deepEqual(plain(await world.deliver(n1, n2, bootstrap)), plain(bootstrap));
     await world.deliver(n1, n3, heartbeat("n1/a", "n3/a"));
     assert(n3.received.every(({ to }) => to === "n3/a"));
   },

@@ -60,9 +60,12 @@ export function onStart(state: RaftState): void {
  * Appends the first configuration of a new cluster. Its first voter starts an election at once: no leader can exist yet,
  * so there is no PreVote. The vote requests wait until the configuration is on disk, like the vote itself.
  */
-export function onFound(state: RaftState, { configuration }: Input & { type: "found" }): void {
-  assert(state.log.lastIndex === 0, "a server founds a cluster only if its log is empty");
-  assert(!mayVote(state), "a server founds a cluster only if it belongs to none");
+export function onBootstrap(
+  state: RaftState,
+  { configuration }: Input & { type: "bootstrap" },
+): void {
+  assert(state.log.lastIndex === 0, "a server bootstraps a cluster only if its log is empty");
+  assert(!mayVote(state), "a server bootstraps a cluster only if it belongs to none");
   becomeFollower(state, Math.max(state.currentTerm, 1));
   const id = { term: 1, index: 1 };
   append(state.log, { kind: "configuration", ...id, time: 0, configuration, encoded: undefined });

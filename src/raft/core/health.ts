@@ -99,7 +99,7 @@ export function isBusy(state: RaftState): boolean {
 function checkPeer(state: RaftState, leadership: Leadership, peer: Progress): void {
   const { log, lastApplied, snapshot, isUnfit } = state;
   const { health, matchIndex, round } = peer;
-  // A leader can send its state only when it has restored it, which takes long after a founding from a backup.
+  // A leader can send its state only when it has restored it, which takes long after a bootstrap from a backup.
   const waitsForLeader =
     peer.mode === "snapshot" && !isUnfit && lastApplied < snapshot.lastIncluded.index;
   const hasStored = matchIndex > health.matchIndex || matchIndex >= health.awaitedIndex;

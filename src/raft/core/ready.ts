@@ -41,9 +41,9 @@ export type Input =
    * Append the first configuration of a new cluster as entry 1 of term 1. The log must be empty. Each member of the
    * configuration does this once; the first voter then starts the first election.
    */
-  | { readonly type: "found"; readonly configuration: Configuration }
+  | { readonly type: "bootstrap"; readonly configuration: Configuration }
   /** Begin a new cluster with this snapshot, whose chunks are staged and whose only voter is this server. The log must be empty. */
-  | { readonly type: "foundFrom"; readonly snapshot: SnapshotMeta }
+  | { readonly type: "bootstrapFrom"; readonly snapshot: SnapshotMeta }
   /** Append these commands to the log, in this order. The core answers in the same turn, with one element of `Ready.proposed`. */
   | { readonly type: "propose"; readonly commands: readonly Uint8Array[] }
   /**

@@ -68,7 +68,7 @@ export function onInstallSnapshot(state: RaftState, message: InstallSnapshot): v
 }
 
 /** Begins a new cluster with the state of an old one. The term and the snapshot go into one write. */
-export function onFoundFrom(state: RaftState, snapshot: SnapshotMeta): void {
+export function onBootstrapFrom(state: RaftState, snapshot: SnapshotMeta): void {
   assert(state.log.lastIndex === 0, "a server begins with a backup only if its log is empty");
   becomeFollower(state, Math.max(state.currentTerm, snapshot.lastIncluded.term));
   install(state, { snapshot });

@@ -1,6 +1,6 @@
 /** The storage interface: persists the log, the vote and snapshots. */
 
-import type { FoundingRecord } from "../core/founding.ts";
+import type { BootstrapRecord } from "../core/bootstrap.ts";
 import type { Entry, LogIndex, StoredState, Write } from "../core/types.ts";
 import type { Backup } from "./state-machine.ts";
 
@@ -22,8 +22,8 @@ export interface OpenedStorage {
   /** The state found in the storage. A new storage has an empty log, term 0 and `emptySnapshot`. */
   readonly state: StoredState;
   readonly storeId: string;
-  /** The last record that `recordFounding` has stored. */
-  readonly founding: FoundingRecord | undefined;
+  /** The last record that `recordBootstrap` has stored. */
+  readonly bootstrap: BootstrapRecord | undefined;
 }
 
 /** The space on the disk of a member, in bytes. */
@@ -138,10 +138,10 @@ export interface Storage {
   dropSnapshot(id: string): Promise<void>;
 
   /**
-   * Stores the founding record in place of an earlier one. Resolves when it is durable. A node calls it only before the log
+   * Stores the bootstrap record in place of an earlier one. Resolves when it is durable. A node calls it only before the log
    * has an entry, and not again before an earlier call has resolved.
    */
-  recordFounding(record: FoundingRecord): Promise<void>;
+  recordBootstrap(record: BootstrapRecord): Promise<void>;
 
   /**
    * Saves a backup next to the log before a repair replaces the state, or an operator gives up commands. Resolves with the backup's location, which is shown to the operator.

@@ -1,6 +1,6 @@
 /** The transport interface: messages between members, and connections of clients to members. */
 
-import type { FoundingState } from "../core/founding.ts";
+import type { BootstrapState } from "../core/bootstrap.ts";
 import type { Message } from "../core/message.ts";
 import type { LogIndex, Member, NodeId, SnapshotMeta, Term } from "../core/types.ts";
 import type { Clock } from "./clock.ts";
@@ -102,14 +102,14 @@ export interface ClockReport extends Omit<ClockQuestion, "type"> {
 }
 
 /**
- * Carries the state of a member while a cluster is being founded (see `core/founding.ts`). It serves as both request and answer. Only in
+ * Carries the state of a member while a cluster is being bootstrapped (see `core/bootstrap.ts`). It serves as both request and answer. Only in
  * this message can `to` be a name without a store id, because the members do not know each other's store ids yet.
  */
-export interface FoundingMessage {
-  readonly type: "Founding";
+export interface BootstrapMessage {
+  readonly type: "Bootstrap";
   readonly from: NodeId;
   readonly to: string;
-  readonly state: FoundingState;
+  readonly state: BootstrapState;
 }
 
 /**
@@ -150,7 +150,7 @@ interface PresenceResponse {
   readonly advice: LeavingAdvice;
 }
 
-/** Asks an instance with the option `discover` to found a cluster with these members, because an operator has asked the sender for it. */
+/** Asks an instance with the option `discover` to bootstrap a cluster with these members, because an operator has asked the sender for it. */
 interface Invitation {
   readonly type: "Invitation";
   readonly from: NodeId;
@@ -202,7 +202,7 @@ export type CheckCost = Readonly<Record<"heldMs" | "workedMs", number>>;
 /** The messages with which members compare their states. */
 export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMessage;
 
-/** Any message between members: Raft messages of the core, and messages about snapshots, disk space, clocks, verification, discovery and founding. */
+/** Any message between members: Raft messages of the core, and messages about snapshots, disk space, clocks, verification, discovery and bootstrap. */
 export type PeerMessage =
   | Message
   | SnapshotMessage
@@ -212,7 +212,7 @@ export type PeerMessage =
   | ClockReport
   | VerificationMessage
   | DiscoveryMessage
-  | FoundingMessage;
+  | BootstrapMessage;
 
 /** The data with which a member introduces itself when a connection is opened. */
 export interface PeerIdentity {
@@ -390,7 +390,7 @@ export interface TransportContext {
 export interface Transport {
   /**
    * Time in milliseconds within which running peers connect to a member that has just started. An empty member waits this long before it
-   * founds a cluster, so that the members of an existing one can object. The node reads it after `start`. Default 0.
+   * bootstraps a cluster, so that the members of an existing one can object. The node reads it after `start`. Default 0.
    */
   readonly redialMs?: number;
   /**

@@ -9,7 +9,7 @@
  * That member is the *witness*. Without it, the members keep their logs and wait for other code, or for an operator.
  */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import type { LogIndex, NodeId, Term } from "../core/types.ts";
 import { messageOf } from "../errors.ts";
 import type { LedCluster } from "../interfaces/state-machine.ts";

@@ -46,7 +46,7 @@ export class Availability {
   }
 
   /**
-   * A cluster has too few voters after a founding from a backup, and after most voters have left with their disks. It must not acknowledge a
+   * A cluster has too few voters after a bootstrap from a backup, and after most voters have left with their disks. It must not acknowledge a
    * write then, because too few disks would have it. Only the leader's option `voters` counts, so the others assume the lowest value.
    */
   get #loneliness(): string | undefined {

@@ -1,7 +1,7 @@
 /** The events of a node: notices changes after each turn, and emits each of them on its own. */
 
 import type { EventEmitter } from "node:events";
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import { isVoter } from "../core/membership.ts";
 import { configurationOf } from "../core/state.ts";
 import type { LogIndex, NodeId, Role, Term } from "../core/types.ts";

@@ -86,7 +86,7 @@ export function fatalError(cause: unknown, name: string): RaftError {
 
 function adviceOn(oldCopy: OldCopy, name: string): string {
   const recover =
-    'stop all members, choose the data to keep, run "quorate backup FILE --data DIR --copies" with it, and see "quorate help found"';
+    'stop all members, choose the data to keep, run "quorate backup FILE --data DIR --copies" with it, and see "quorate help bootstrap"';
   if (oldCopy === "any server")
     return `the data of ${name} contradicts that of another member, because members were started from old copies: ${recover}`;
   return (

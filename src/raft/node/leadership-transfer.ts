@@ -3,7 +3,7 @@
  * saves its state, and a member reports when it is ready again.
  */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import { has, membersOf } from "../core/membership.ts";
 import { configurationOf } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";

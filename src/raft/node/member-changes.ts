@@ -3,7 +3,7 @@
  * to ids, and waits until the new configuration is committed. A member that was removed then stops.
  */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import {
   configurationAt,
   isRemoved,

@@ -5,7 +5,7 @@ import type { LogIndex, StoredState } from "../core/types.ts";
 import type { DurableState } from "../interfaces/state-machine.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 import { storageError } from "./failures.ts";
-import { refuseForeignState } from "../parts/founding.ts";
+import { refuseForeignState } from "../parts/bootstrap.ts";
 import { idOf } from "../parts/peer-addresses.ts";
 import type { Settings } from "./options.ts";
 import { VERIFIER_NOTE } from "../parts/verification/verifier.ts";

@@ -84,17 +84,17 @@ export interface MemberOptions<
   /** Name of this member, 1 to 64 characters without `/`. It is unique in the cluster. */
   readonly id: string;
   /**
-   * The first members of the cluster, including this one: the same list on every member. The cluster is founded when all of
+   * The first members of the cluster, including this one: the same list on every member. The cluster is bootstrapped when all of
    * them are up and have empty storages. Later starts use the list for addresses only. Required, unless `join` or `discover` is given.
    */
   readonly members?: readonly { readonly id: string; readonly address: string }[] | undefined;
   /**
-   * Addresses of members of an existing cluster, `host:port`. This member then never founds a cluster: it waits until that cluster adds it.
+   * Addresses of members of an existing cluster, `host:port`. This member then never bootstraps a cluster: it waits until that cluster adds it.
    * Cannot be combined with `members`.
    */
   readonly join?: readonly string[] | undefined;
   /**
-   * Lets the instances find each other, and lets the leader add, replace and drop members. The cluster begins with one call of `found`.
+   * Lets the instances find each other, and lets the leader add, replace and drop members. The cluster begins with one call of `bootstrap`.
    * Call `leave` before `stop`. Cannot be combined with `members` or `join`.
    */
   readonly discover?: Discover | undefined;
@@ -241,7 +241,7 @@ const rules: Rules = {
     "stageChunk",
     "readChunk",
     "dropSnapshot",
-    "recordFounding",
+    "recordBootstrap",
     "close",
   ),
   transport: hasMethods("start", "setPeers", "send", "identify", "relay", "close"),

@@ -3,7 +3,7 @@
  * storing entries. It applies nothing and answers no clients in the meantime. Until the new state has arrived, a failure changes nothing.
  */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import { membersOf } from "../core/membership.ts";
 import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
 import type { NodeId } from "../core/types.ts";
@@ -273,7 +273,7 @@ const SCRUB_PAUSE_MS = 3_600_000;
 const SCRUB_BYTES_PER_MS = 1000;
 
 const WAY_OUT =
-  'Keep the data folder: the member replaces the state as soon as an intact member can send one. If there is none, stop all members, run "quorate backup FILE --copies --data DIR..." with all their folders, and see "quorate help found"';
+  'Keep the data folder: the member replaces the state as soon as an intact member can send one. If there is none, stop all members, run "quorate backup FILE --copies --data DIR..." with all their folders, and see "quorate help bootstrap"';
 
 /**
  * Looks for damage, and heals a damaged state, whatever has found the damage.

@@ -3,7 +3,7 @@
  * members by name, not by the ids that the core uses.
  */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import { has, isVoter } from "../core/membership.ts";
 import { configurationOf, type RaftState, type Resignation } from "../core/state.ts";
 import type { RaftStatus } from "../core/status.ts";

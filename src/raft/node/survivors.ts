@@ -1,6 +1,6 @@
 /** Chooses among the members that are left of a cluster, and makes a backup from the storage of a stopped one. */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import { isUpToDate } from "../core/log.ts";
 import {
   activeConfiguration,

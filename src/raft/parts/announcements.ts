@@ -1,6 +1,6 @@
 /** Carries the announcement of each member's state machine to the leader, and the leader's answers back. See `Announcer`. */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import { isVoter, membersOf } from "../core/membership.ts";
 import type { Progress } from "../core/progress.ts";
 import { hasQuorum } from "../core/quorum.ts";

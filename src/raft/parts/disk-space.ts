@@ -5,7 +5,7 @@
  * The leader decides before a command enters the log. So disks have no influence on `apply`, and all members keep the same state.
  */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import { isVoter } from "../core/membership.ts";
 import { configurationOf, type RaftState } from "../core/state.ts";
 import type { LogIndex, NodeId } from "../core/types.ts";

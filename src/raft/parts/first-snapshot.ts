@@ -23,7 +23,7 @@ const DISTANCE = 2 ** 32;
 const LOG_MARK = "-log";
 
 /** The first member of a new cluster. */
-interface Founder {
+interface FirstMember {
   readonly clusterId: string;
   readonly name: string;
   readonly address: string;
@@ -33,9 +33,9 @@ interface Founder {
  * Writes the state to a new storage and closes it. A node that is started with this storage is the only member of a new
  * cluster. `wallTime` is the current time in milliseconds since 1970.
  */
-export async function foundFrom(
+export async function bootstrapFrom(
   storage: Storage,
-  { clusterId, name, address }: Founder,
+  { clusterId, name, address }: FirstMember,
   captured: CapturedState,
   { wallTime, random }: { readonly wallTime: number; readonly random: () => number },
 ): Promise<void> {

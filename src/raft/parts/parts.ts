@@ -6,21 +6,21 @@ import type { PeerMessage } from "../interfaces/transport.ts";
 import { Announcements } from "./announcements.ts";
 import { Discovery } from "./discovery/discovery.ts";
 import { Space } from "./disk-space.ts";
-import { Founder, Search } from "./founding.ts";
+import { Bootstrapper, Search } from "./bootstrap.ts";
 import type { Handlers, Host, Moment, Part, PartSettings } from "./part.ts";
 import { Verifier } from "./verification/verifier.ts";
 import { WallClocks } from "./wall-clocks.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 
-/** The data that the founder and the verifier have stored before a restart. */
-type Stored = Pick<OpenedStorage, "founding"> & { readonly note: Uint8Array | undefined };
+/** The data that the bootstrapper and the verifier have stored before a restart. */
+type Stored = Pick<OpenedStorage, "bootstrap"> & { readonly note: Uint8Array | undefined };
 
-/** A member without the option `discover` drops these messages. With it, they may arrive at any stage of a founding. */
+/** A member without the option `discover` drops these messages. With it, they may arrive at any stage of a bootstrap. */
 const WITHOUT_DISCOVERY = { Presence: ignore, PresenceResponse: ignore, Invitation: ignore };
 
 export class Parts {
   readonly clocks: WallClocks;
-  readonly founder: Founder;
+  readonly bootstrapper: Bootstrapper;
   readonly space: Space;
   readonly announcements: Announcements;
   /** Only with the option `discover`. */
@@ -33,12 +33,12 @@ export class Parts {
   readonly #waiting: readonly Part[];
   readonly #handlers: Partial<Handlers>;
 
-  constructor(settings: PartSettings, node: Host, { founding, note }: Stored) {
+  constructor(settings: PartSettings, node: Host, { bootstrap, note }: Stored) {
     const { discover, raft, transport } = settings;
     const { members, snapshots, state } = node;
     this.#id = raft.id;
     this.clocks = new WallClocks(settings, node);
-    this.founder = new Founder(settings, node, founding);
+    this.bootstrapper = new Bootstrapper(settings, node, bootstrap);
     this.space = new Space(settings, node);
     this.announcements = new Announcements(settings, node);
     this.discovery = discover ? new Discovery(settings, node, discover, this) : undefined;
@@ -47,13 +47,22 @@ export class Parts {
       moment: "before sending",
       onTurn: () => void (members.onTurn(state) && transport.setPeers(members.peers())),
     };
-    const { clocks, founder, space, announcements, discovery, verifier } = this;
+    const { clocks, bootstrapper, space, announcements, discovery, verifier } = this;
     const search = new Search(settings, node);
-    this.#all = [clocks, search, connections, founder, discovery ?? {}, space, snapshots, verifier];
+    this.#all = [
+      clocks,
+      search,
+      connections,
+      bootstrapper,
+      discovery ?? {},
+      space,
+      snapshots,
+      verifier,
+    ];
     this.#waiting = this.#all.filter((part) => "waitingFor" in part);
     this.#handlers = {
       ...clocks.messages,
-      ...founder.messages,
+      ...bootstrapper.messages,
       ...space.messages,
       ...announcements.messages,
       ...(discovery?.messages ?? WITHOUT_DISCOVERY),
@@ -85,11 +94,11 @@ export class Parts {
   }
 
   #allows(message: PeerMessage): boolean {
-    if (message.type === "Founding") return true;
+    if (message.type === "Bootstrap") return true;
     // A message for another store of the same name can arrive after this member has lost its disk.
     if (message.to !== this.#id) return false;
     if (message.type in WITHOUT_DISCOVERY) return true;
-    if (!this.founder.allows(message)) return false;
+    if (!this.bootstrapper.allows(message)) return false;
     return message.type !== "AppendEntries" || this.space.canAppend(message.entries);
   }
 }

@@ -3,7 +3,7 @@
  * and the start of the store id. People and programs know it by its name.
  */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import {
   activeConfiguration,
   configurationsSince,

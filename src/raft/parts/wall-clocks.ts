@@ -5,7 +5,7 @@
  * A member notices a jump of its own wall clock at once, because its monotonic clock does not jump. It then compares the clocks again.
  */
 
-import { nameOf } from "../core/founding.ts";
+import { nameOf } from "../core/bootstrap.ts";
 import { membersOf } from "../core/membership.ts";
 import { hasQuorum, quorumValue } from "../core/quorum.ts";
 import { configurationOf, type Leadership, type RaftState } from "../core/state.ts";

@@ -180,9 +180,9 @@ const memberRequestRule = variants({
    */
   change: { change: anything, repeated: trueOrFalse },
   cancel: {},
-  /** Founds a cluster of the instances that the member finds. */
-  found: {},
-  /** Like `found`, with the state of a backup, whose bytes follow in requests of the type `upload`. */
+  /** Bootstraps a cluster of the instances that the member finds. */
+  bootstrap: {},
+  /** Like `bootstrap`, with the state of a backup, whose bytes follow in requests of the type `upload`. */
   restore: {
     stateMachine: anyText,
     index: natural,

@@ -139,7 +139,7 @@ export class Guard {
       case "local-backup":
         return { role: "operator", action: "take a backup", details: " without a leader" };
       case "upload":
-        return { role: "operator", action: "found a cluster" };
+        return { role: "operator", action: "bootstrap a cluster" };
       case "diagnose":
         return { role: "operator", action: "read diagnostics", ...LOGGED };
       case "read":
@@ -183,10 +183,10 @@ function privilegeOfMemberRequest(request: MemberRequest): Privilege | undefined
       return { role, action: "change the members", details: `: ${quoted(request.change)}` };
     case "cancel":
       return { role, action: "cancel a change of the members", ...LOGGED };
-    case "found":
-      return { role, action: "found a cluster", ...LOGGED };
+    case "bootstrap":
+      return { role, action: "bootstrap a cluster", ...LOGGED };
     case "restore":
-      return { role, action: "found a cluster", details: " from a backup" };
+      return { role, action: "bootstrap a cluster", details: " from a backup" };
     case "verify":
       return { role, action: "compare the states of the members", ...LOGGED };
     case "repair":

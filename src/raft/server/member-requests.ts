@@ -21,8 +21,8 @@ export interface MemberHost {
   ): Promise<MembersChanged>;
   /** Cancels the change of the members, like `RaftNode.cancelMemberChange`. */
   cancelMemberChange(options: { signal: AbortSignal }): Promise<MembersChanged>;
-  /** Founds a cluster, like `RaftNode.found`. */
-  found(options: { signal: AbortSignal; backup?: FirstState }): Promise<void>;
+  /** Bootstraps a cluster, like `RaftNode.bootstrap`. */
+  bootstrap(options: { signal: AbortSignal; backup?: FirstState }): Promise<void>;
   /** Transfers the leadership, like `RaftNode.transferLeadership`. */
   transferLeadership(target: string | undefined, options: { signal: AbortSignal }): Promise<void>;
   /** Resolves when the member is ready, like `RaftNode.ready`. */
@@ -81,11 +81,11 @@ async function membersAfter(
       });
     case "cancel":
       return host.cancelMemberChange({ signal });
-    case "found":
-      await host.found({ signal });
+    case "bootstrap":
+      await host.bootstrap({ signal });
       break;
     case "restore":
-      await host.found({ signal, backup: { ...request, chunks } });
+      await host.bootstrap({ signal, backup: { ...request, chunks } });
       break;
     case "ready":
       await host.ready({ signal });

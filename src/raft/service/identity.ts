@@ -140,8 +140,8 @@ async function storedIn(data: string, { locks = true } = {}) {
     if (locks) await folder.open();
     const log = new LogInspection(folder);
     await log.read();
-    const { lastIndex, founding } = log.state;
-    const isBlank = lastIndex === 0 && founding === undefined && log.damage.length === 0;
+    const { lastIndex, bootstrap } = log.state;
+    const isBlank = lastIndex === 0 && bootstrap === undefined && log.damage.length === 0;
     return log.header.name === "" ? undefined : { ...log.header, isBlank };
   } catch {
     return undefined;

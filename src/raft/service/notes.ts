@@ -4,7 +4,7 @@
  * ```
  * <folder>/flock          locked by the process that runs the member
  * <folder>/member         the note of the running member, as JSON. With that extension, watchers such as nodemon would take it for source
- * <folder>/alone          exists while the cluster that was founded here has never had another member, and has the last port of its member
+ * <folder>/alone          exists while the cluster that was bootstrapped here has never had another member, and has the last port of its member
  * ```
  */
 
@@ -169,7 +169,7 @@ export function assertSameKind(folder: string, { others, member }: ServiceSettin
   if (isAlone(folder) && others.length > 0) {
     throw new RaftError(
       "RAFT_WRONG_CLUSTER",
-      `${folder} was founded as a cluster of one, so it cannot be started with peers or discover. If its data is not needed, delete the folder. ` +
+      `${folder} was bootstrapped as a cluster of one, so it cannot be started with peers or discover. If its data is not needed, delete the folder. ` +
         'To keep the data, start this instance with only itself in peers, or with only the option address, and add the other members with "quorate members add"',
     );
   }

@@ -51,7 +51,7 @@ export interface ServiceOptions
   readonly data?: string | undefined;
   /**
    * A `host:port` whose name leads to all instances of the service, or a list of addresses, the same on every instance. The cluster then
-   * adds and replaces members by itself, after you have run `quorate found` once. Default: `QUORATE_DISCOVER`, with commas between addresses.
+   * adds and replaces members by itself, after you have run `quorate bootstrap` once. Default: `QUORATE_DISCOVER`, with commas between addresses.
    * Excludes `peers`.
    */
   readonly discover?: string | readonly string[] | undefined;

@@ -12,7 +12,7 @@
 
 import { bodyIn, encodeBlock } from "../codec/blocks.ts";
 import { encodedSize, encodeEntries, stretchesOf } from "../codec/log-entries.ts";
-import type { FoundingRecord } from "../core/founding.ts";
+import type { BootstrapRecord } from "../core/bootstrap.ts";
 import type { Entry, LogIndex, Write } from "../core/types.ts";
 import { RaftError, storageFailure } from "../errors.ts";
 import type { EntryRange, OpenedStorage, Storage, StorageIdentity } from "../interfaces/storage.ts";
@@ -87,7 +87,7 @@ class KeyValueStorage implements Storage {
     try {
       await this.#change(() => this.#load(identity));
       const state = await this.#log.storedState((range) => this.readEntries(range));
-      return { state, storeId: this.#owner.newStoreId, founding: this.#log.founding };
+      return { state, storeId: this.#owner.newStoreId, bootstrap: this.#log.bootstrap };
     } catch (error) {
       await this.close().catch(() => undefined);
       throw error;
@@ -160,8 +160,8 @@ class KeyValueStorage implements Storage {
     return this.#change(() => this.#drop(id));
   }
 
-  recordFounding(founding: FoundingRecord): Promise<void> {
-    return this.#change(() => this.#log.apply([{ founding }], 0));
+  recordBootstrap(bootstrap: BootstrapRecord): Promise<void> {
+    return this.#change(() => this.#log.apply([{ bootstrap }], 0));
   }
 
   close(): Promise<void> {

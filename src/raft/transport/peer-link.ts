@@ -115,7 +115,7 @@ export class PeerLink {
     const message = decodeMessage(frame);
     const { from, to, type } = message;
     const { name, nodeId, handler } = this.#context;
-    const isForUs = to === nodeId || (type === "Founding" && to === name);
+    const isForUs = to === nodeId || (type === "Bootstrap" && to === name);
     if (from !== this.peer.nodeId || !isForUs) {
       throw new RaftError(
         "RAFT_BAD_FRAME",

@@ -7,7 +7,7 @@
  * | characters | content |
  * |---|---|
  * | 4 | hash of the name |
- * | 32 | random id of the cluster, which changes with a founding from a backup |
+ * | 32 | random id of the cluster, which changes with a bootstrap from a backup |
  * | 13 | 64 random bits |
  * | 11 + 4 | log index of the record and its fingerprint, which changes if members are started from older copies; not a part of the key |
  */

@@ -1,7 +1,7 @@
 /** Reads and checks the log of a stopped member, without changing anything. */
 
 import { isUtf8 } from "node:buffer";
-import { nameOf } from "../../raft/core/founding.ts";
+import { nameOf } from "../../raft/core/bootstrap.ts";
 import { has, membersOf } from "../../raft/core/membership.ts";
 import type { Configuration, Entry } from "../../raft/core/types.ts";
 import type { RaftError } from "../../raft/errors.ts";

@@ -43,9 +43,9 @@ export const COMMANDS: Readonly<
     "show the leader and the state of each member",
     async () => (await import("./commands/status.ts")).status,
   ],
-  found: [
+  bootstrap: [
     "create a new cluster, empty or from a backup",
-    async () => (await import("./commands/found.ts")).found,
+    async () => (await import("./commands/bootstrap.ts")).bootstrap,
   ],
   members: [
     "list, add, remove and replace the members of a running cluster",
@@ -119,7 +119,7 @@ export const PROGRAMS: Readonly<Record<string, string>> = {
 const GROUPS: Readonly<Record<string, string>> = {
   "Try Raft:": "start playground sim bench",
   "Operate a cluster:":
-    "secret token found status dashboard members verify repair backup log report",
+    "secret token bootstrap status dashboard members verify repair backup log report",
   "Use the store:": "node http kv tables locks jobs schedules two-phase release export import",
 };
 

@@ -1,6 +1,6 @@
 /** A simple and correct `Storage` in memory. The tests derive wrong storages from it, with one mistake each. */
 
-import type { FoundingRecord } from "../../../src/raft/core/founding.ts";
+import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
 import type {
   Entry,
   EntryId,
@@ -29,7 +29,7 @@ export interface Disk {
   compacted: EntryId;
   entries: readonly Entry[];
   readonly chunks: Map<string, readonly Uint8Array[]>;
-  founding: FoundingRecord | undefined;
+  bootstrap: BootstrapRecord | undefined;
 }
 
 function emptyDisk(): Disk {
@@ -41,7 +41,7 @@ function emptyDisk(): Disk {
     compacted: { term: 0, index: 0 },
     entries: [],
     chunks: new Map(),
-    founding: undefined,
+    bootstrap: undefined,
   };
 }
 
@@ -90,7 +90,7 @@ export class NaiveStorage implements Storage {
       runs: runsOf(entries),
       configurations: this.configurations(),
     };
-    return { state, storeId, founding: disk.founding };
+    return { state, storeId, bootstrap: disk.bootstrap };
   }
 
   async write(write: Write): Promise<void> {
@@ -124,8 +124,8 @@ export class NaiveStorage implements Storage {
     if (id !== this.disk.snapshot.id) this.disk.chunks.delete(id);
   }
 
-  async recordFounding(record: FoundingRecord): Promise<void> {
-    this.disk.founding = record;
+  async recordBootstrap(record: BootstrapRecord): Promise<void> {
+    this.disk.bootstrap = record;
   }
 
   async close(): Promise<void> {

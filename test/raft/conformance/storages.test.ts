@@ -1,7 +1,7 @@
 /** Tests that the storage conformance suite accepts a correct storage and detects mistakes in others. */
 
 import { describe, expect, test } from "vitest";
-import type { FoundingRecord } from "../../../src/raft/core/founding.ts";
+import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
 import type {
   Entry,
   EntryId,
@@ -395,38 +395,38 @@ const MISTAKES: readonly (readonly [
     },
   ],
   [
-    "loses the founding record when it is reopened",
+    "loses the bootstrap record when it is reopened",
     class extends NaiveStorage {
       override open(identity: StorageIdentity): Promise<OpenedStorage> {
-        this.disk.founding = undefined;
+        this.disk.bootstrap = undefined;
         return super.open(identity);
       }
     },
   ],
   [
-    "keeps the first founding record",
+    "keeps the first bootstrap record",
     class extends NaiveStorage {
-      override async recordFounding(record: FoundingRecord): Promise<void> {
-        this.disk.founding ??= record;
+      override async recordBootstrap(record: BootstrapRecord): Promise<void> {
+        this.disk.bootstrap ??= record;
       }
     },
   ],
   [
-    "replaces the fields of a founding record one after the other",
+    "replaces the fields of a bootstrap record one after the other",
     class extends NaiveStorage {
-      override async recordFounding(record: FoundingRecord): Promise<void> {
-        this.disk.founding = { ...(this.disk.founding ?? record), clusterUid: record.clusterUid };
+      override async recordBootstrap(record: BootstrapRecord): Promise<void> {
+        this.disk.bootstrap = { ...(this.disk.bootstrap ?? record), clusterUid: record.clusterUid };
         await Promise.resolve();
-        if (this.disk.owner === this) this.disk.founding = record;
+        if (this.disk.owner === this) this.disk.bootstrap = record;
       }
     },
   ],
   [
-    "removes the founding record when the log gets its first entry",
+    "removes the bootstrap record when the log gets its first entry",
     class extends NaiveStorage {
       protected override append(entries: readonly Entry[]): void {
         super.append(entries);
-        this.disk.founding = undefined;
+        this.disk.bootstrap = undefined;
       }
     },
   ],

@@ -421,7 +421,7 @@ const MISTAKES: readonly (readonly [
   ],
   [
     "loses messages to a name",
-    "transport: a founding message to a name reaches the peer of that name",
+    "transport: a bootstrap message to a name reaches the peer of that name",
     class extends MemoryTransport {
       override send(message: PeerMessage): void {
         if (message.to.includes("/")) super.send(message);

@@ -240,12 +240,12 @@ test("rule 3: a snapshot chunk that cannot be written or read stops the receiver
   }
 });
 
-test("rule 3: a node that cannot write its founding record stops, and founds the cluster after a restart", async () => {
+test("rule 3: a node that cannot write its bootstrap record stops, and bootstraps the cluster after a restart", async () => {
   let isFull = true;
   const cluster = await Cluster.start({
     storage: (storage, id) =>
       id === "n2" && isFull
-        ? withMethods(storage, { recordFounding: () => Promise.reject(diskFull()) })
+        ? withMethods(storage, { recordBootstrap: () => Promise.reject(diskFull()) })
         : storage,
   });
   const { node } = cluster.server("n2");

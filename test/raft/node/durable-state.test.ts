@@ -501,7 +501,7 @@ describe("rule 146: the state of another log", () => {
     await cluster.stop();
   });
 
-  test("a joining member starts if its log so far only names the founder", async () => {
+  test("a joining member starts if its log so far only names the first member", async () => {
     const { cluster, disks, machine } = await start(1);
     await write(cluster, 1, 25);
     await cluster.shutDown("n1");
@@ -534,7 +534,7 @@ describe("rule 146: the state of another log", () => {
     await cluster.stop();
   });
 
-  test("three members with empty logs found no cluster", async () => {
+  test("three members with empty logs bootstrap no cluster", async () => {
     const { cluster } = await start(3);
     await write(cluster, 1, 25);
     await cluster.stop();

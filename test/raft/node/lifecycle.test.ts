@@ -334,7 +334,7 @@ test("a member of another cluster at the address of a peer stops no node @slow",
   await cluster.stop();
 });
 
-test("a blank member that was started in another cluster by mistake can still found its own @slow", async () => {
+test("a blank member that was started in another cluster by mistake can still bootstrap its own @slow", async () => {
   const cluster = await Cluster.start();
   await cluster.leader();
   cluster.crash("n3");

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import type { Backup, NoteChange } from "../../../src/raft/interfaces/state-machine.ts";
-import { foundFrom } from "../../../src/raft/parts/first-snapshot.ts";
+import { bootstrapFrom } from "../../../src/raft/parts/first-snapshot.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { withSessions } from "../../../src/raft/server/sessions.ts";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
@@ -107,9 +107,9 @@ describe("the session of a client", () => {
     await write(3);
 
     const disk = new MemoryDisk();
-    const founder = { clusterId: "quorate", name: "n1", address: "n1:1" };
+    const firstMember = { clusterId: "quorate", name: "n1", address: "n1:1" };
     const options = { wallTime: 1e12, random: cluster.random };
-    await clock.settle(foundFrom(memoryStorage(disk), founder, captured, options));
+    await clock.settle(bootstrapFrom(memoryStorage(disk), firstMember, captured, options));
     const next = await start(1);
     await next.cluster.shutDown("n1");
     await next.cluster.boot("n1", disk);

@@ -149,7 +149,7 @@ const MEMBER_REQUESTS: Record<MemberRequest["type"], Attempt> = {
   ready: [STATUS, members({ type: "ready" })],
   change: [MEMBERS, members({ type: "change", change: { remove: ["n1"] }, repeated: false })],
   cancel: [MEMBERS, members({ type: "cancel" })],
-  found: [MEMBERS, members({ type: "found" })],
+  bootstrap: [MEMBERS, members({ type: "bootstrap" })],
   restore: [
     MEMBERS,
     members({ type: "restore", stateMachine: "", index: 1, term: 1, time: 0, logBytes: 0 }),
@@ -547,8 +547,8 @@ test("the log names the operator of each change of the members, backup and repor
     [
       "asks to change the members: { remove: [ 'n1' ] }",
       "asks to cancel a change of the members",
-      "asks to found a cluster",
-      "asks to found a cluster from a backup",
+      "asks to bootstrap a cluster",
+      "asks to bootstrap a cluster from a backup",
       "asks to transfer the leadership to 'n2'",
       "asks to compare the states of the members",
       "the states of n1 are equal at index 4",

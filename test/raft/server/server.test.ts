@@ -70,7 +70,7 @@ class World {
       submitBarrier: (handler, id) => handler.completed(id, 7, undefined),
       status: () => this.status,
       changeMembers: (change, { signal }) => this.change(change, signal),
-      found: () => Promise.resolve(),
+      bootstrap: () => Promise.resolve(),
       cancelMemberChange: ({ signal }) => this.change("cancel", signal),
       ready: () => Promise.resolve(),
       leaderAfter: () => Promise.reject(new Error("not part of this test")),

@@ -74,7 +74,7 @@ test("an operator can give up a payment, which a copy of the log keeps, and the 
   const [, copy = ""] =
     /copy of the log is in (\S+)/.exec(banks.at(2).log() + banks.at(3).log()) ?? [];
   const data = await temporaryFolder();
-  expect(await quorate("found", "--data", data, "--backup", copy)).toMatchObject({ code: 0 });
+  expect(await quorate("bootstrap", "--data", data, "--backup", copy)).toMatchObject({ code: 0 });
   expect(await (await startBank("canary", { data })).total()).toBe(107);
 
   await banks.at(3).propose("deposit", 1);
@@ -278,7 +278,7 @@ test("the folder of a survivor with a class instance gives a backup with all com
 
   const saved = await quorate("backup", backup, "--data", banks.folderOf(1), "--lost", "n2,n3");
   expect(saved).toMatchObject({ code: 0 });
-  expect(await quorate("found", "--data", data, "--backup", backup)).toMatchObject({ code: 0 });
+  expect(await quorate("bootstrap", "--data", data, "--backup", backup)).toMatchObject({ code: 0 });
 
   const restored = await startBank("right", { data });
   expect(await restored.propose("count")).toBe(31);
@@ -319,7 +319,7 @@ test("new instances with corrected code and discover take over while no old one 
       ...NO_COMPARISONS,
     });
   const first = await Promise.all([0, 1, 2].map((n) => start(n, "right", discover.slice(0, 3))));
-  expect(await quorate("found", discover[0] as string)).toMatchObject({ code: 0 });
+  expect(await quorate("bootstrap", discover[0] as string)).toMatchObject({ code: 0 });
   await repeat(100, () => (first[0] as Bank).propose("deposit", 100));
   for (const bank of first) await bank.total();
   await Promise.all(first.map((bank) => bank.kill()));

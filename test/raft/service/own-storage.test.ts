@@ -78,7 +78,7 @@ test.each(["counter", "counter.node"])("the process stays if %s has a listener",
   expect([code, output]).toEqual([0, "unlocked\nRAFT_STORAGE_FAILED 503\n"]);
 });
 
-test.each(["open", "stageChunk", "dropSnapshot", "recordFounding"])(
+test.each(["open", "stageChunk", "dropSnapshot", "recordBootstrap"])(
   "an exception in %s of a whole storage counts as a failure of the storage",
   async (name) => {
     const { code, log } = await serve(`
@@ -154,7 +154,7 @@ test("a cluster of one moves to another storage and back, as the guide says", as
   const [own = "", , move, save] = blocks;
   const [myStorage = ""] = own.split(/^const counter/m);
   const builtIn = own.replace(/^ *storage: .*$/m, "");
-  const [, found = ""] = /`quorate (found .*)`/.exec(guide) ?? [];
+  const [, bootstrap = ""] = /`quorate (bootstrap .*)`/.exec(guide) ?? [];
   await run(builtIn);
 
   for (const _ of ["start", "restart"])
@@ -162,7 +162,7 @@ test("a cluster of one moves to another storage and back, as the guide says", as
   await run(myStorage + move);
   expect((await run(own)).output).toBe("10\n");
   await run(myStorage + save);
-  await node(PROGRAM, ...found.split(" "));
+  await node(PROGRAM, ...bootstrap.split(" "));
 
   expect((await run(builtIn)).output).toBe("15\n");
 });

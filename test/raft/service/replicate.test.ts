@@ -82,7 +82,7 @@ test("a cluster of one grows to three with its data, and goes on after a close @
   expect(await (await start(optionsOf(1))).read(({ total }) => total)).toBe(8);
 });
 
-test("instances with discover take commands after their founding @slow", async () => {
+test("instances with discover take commands after their bootstrap @slow", async () => {
   const { optionsOf, addressOf } = await threeMembers();
   const discover = [1, 2, 3].map(addressOf);
   const all = await Promise.all(
@@ -90,7 +90,7 @@ test("instances with discover take commands after their founding @slow", async (
   );
   const calls = all.map(({ propose }) => propose("add", 1));
 
-  await all[0]?.node.found();
+  await all[0]?.node.bootstrap();
 
   expect(new Set(await Promise.all(calls))).toEqual(new Set([1, 2, 3]));
 });

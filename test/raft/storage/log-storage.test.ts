@@ -7,7 +7,15 @@ import type { OpenedStorage } from "../../../src/raft/interfaces/storage.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import { FaultyDisk, type Call, type Crash, type Fate } from "../../support/faulty-disk.ts";
 import { seededRandom } from "../../support/random.ts";
-import { command, commands, foundingRecord, hard, identity, snapshotAt, write } from "./support.ts";
+import {
+  command,
+  commands,
+  bootstrapRecord,
+  hard,
+  identity,
+  snapshotAt,
+  write,
+} from "./support.ts";
 
 const SEGMENT_BYTES = 16_384;
 
@@ -155,7 +163,7 @@ describe("writes of a log storage", () => {
     await storage.write(write(1, { entries: commands(1, 3) }));
     records = 0;
     const together = [
-      storage.recordFounding(foundingRecord),
+      storage.recordBootstrap(bootstrapRecord),
       storage.write(write(2, { entries: [command(4)] })),
       storage.write(write(3, { entries: [command(9)] })),
     ];
@@ -165,8 +173,8 @@ describe("writes of a log storage", () => {
     );
     expect(codes).toEqual(["RAFT_INTERNAL", "RAFT_INTERNAL", "RAFT_INTERNAL"]);
     expect(records).toBe(0);
-    const { state, founding } = await reopen();
-    expect([state.lastIndex, founding]).toEqual([3, undefined]);
+    const { state, bootstrap } = await reopen();
+    expect([state.lastIndex, bootstrap]).toEqual([3, undefined]);
   });
 
   test("identical writes produce identical files", async () => {
@@ -199,7 +207,7 @@ describe("a failed write of a log storage", () => {
         () => storage.readEntries({ from: 1, to: 1, maxBytes: 1 }),
         () => storage.stageChunk("s", 0, Buffer.from("x")),
         () => storage.readChunk("s", 0),
-        () => storage.recordFounding(foundingRecord),
+        () => storage.recordBootstrap(bootstrapRecord),
       ];
       for (const call of calls) {
         await expect(call()).rejects.toMatchObject({
@@ -261,9 +269,9 @@ describe("the guard of a log storage", () => {
     });
   });
 
-  test("rule 74: a log that has lost an acknowledged founding record is rejected", async () => {
+  test("rule 74: a log that has lost an acknowledged bootstrap record is rejected", async () => {
     const end = endOfRecords();
-    await storage.recordFounding(foundingRecord);
+    await storage.recordBootstrap(bootstrapRecord);
     disk.crash("power");
     disk.bytesOf("log/segment-00000000000001").fill(0, end);
     renew();
@@ -545,7 +553,7 @@ describe("the end of a log storage", () => {
   test("a close waits for all calls, and calls of a closed storage reject", async () => {
     holdRecords();
     const asked = [
-      storage.recordFounding(foundingRecord),
+      storage.recordBootstrap(bootstrapRecord),
       storage.write(write(1, { entries: commands(1, 9) })),
       storage.write(write(2, { truncateFrom: 5, hardState: hard(2) })),
     ];
@@ -557,8 +565,8 @@ describe("the end of a log storage", () => {
     await expect(storage.write(write(3, {}))).rejects.toMatchObject({ code: "RAFT_STOPPED" });
     await expect(storage.open(identity)).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
     renew();
-    const { state, founding } = await storage.open(identity);
-    expect([state.lastIndex, state.hardState, founding]).toEqual([4, hard(2), foundingRecord]);
+    const { state, bootstrap } = await storage.open(identity);
+    expect([state.lastIndex, state.hardState, bootstrap]).toEqual([4, hard(2), bootstrapRecord]);
   });
 
   test("a close continues after errors and reports the first one", async () => {

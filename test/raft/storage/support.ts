@@ -1,6 +1,6 @@
 /** Creates writes, entries and identities for tests of storages. */
 
-import type { FoundingRecord } from "../../../src/raft/core/founding.ts";
+import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
 import type {
   CommandEntry,
   ConfigurationEntry,
@@ -18,7 +18,7 @@ export const identity: StorageIdentity = {
   newStoreId: "store-1",
 };
 
-export const foundingRecord: FoundingRecord = {
+export const bootstrapRecord: BootstrapRecord = {
   clusterUid: "uid",
   attempt: 1,
   members: [{ id: "a/1", address: "localhost:1" }],

@@ -1,6 +1,6 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { MAX_LISTED_MEMBERS } from "../../../src/raft/core/founding.ts";
+import { MAX_LISTED_MEMBERS } from "../../../src/raft/core/bootstrap.ts";
 import type { Configuration, Entry, EntryId, SnapshotMeta } from "../../../src/raft/core/types.ts";
 import { encodedSize } from "../../../src/raft/codec/log-entries.ts";
 import { frameOf, FrameParser } from "../../../src/raft/transport/frame.ts";
@@ -67,7 +67,7 @@ function entriesAfter(prevLog: EntryId, contents: readonly object[], times: numb
 const header = { from: name, to: name, term: fc.integer({ min: TERM, max: 2 ** 53 - 1 }) };
 const of = <Type extends string>(type: Type): fc.Arbitrary<Type> => fc.constant(type);
 
-const foundingMessage = fc
+const bootstrapMessage = fc
   .record({
     id: name,
     names: fc.array(text, { maxLength: 4 }),
@@ -81,10 +81,10 @@ const foundingMessage = fc
     ),
     clusterUid: text,
   })
-  .map((state) => ({ type: "Founding" as const, from: state.id, to: "n2", state }));
+  .map((state) => ({ type: "Bootstrap" as const, from: state.id, to: "n2", state }));
 
 const message: fc.Arbitrary<PeerMessage> = fc.oneof(
-  foundingMessage,
+  bootstrapMessage,
   fc.record({ type: of("PreVote"), ...header, lastLog: entryId }),
   fc.record({ type: of("PreVoteResponse"), ...header, voteGranted: fc.boolean() }),
   fc.record({
@@ -287,15 +287,15 @@ function append(entries: readonly Entry[], term = 3): PeerMessage {
   return { type: "AppendEntries", from: "a", to: "b", term, prevLog, leaderCommit: 0, entries };
 }
 
-/** Returns a message with this founding record. */
-function founding({
+/** Returns a message with this bootstrap record. */
+function bootstrap({
   names = ["a"],
   uid = "uid",
   members = [{ id: "a/1", address: "a:1" }],
 }): PeerMessage {
   const record = { clusterUid: uid, attempt: 1, members };
   const state = { id: "a/1", names, record, clusterUid: "" };
-  return { type: "Founding", from: "a/1", to: "b", state };
+  return { type: "Bootstrap", from: "a/1", to: "b", state };
 }
 
 describe("invalid messages", () => {
@@ -393,17 +393,17 @@ describe("invalid messages", () => {
         },
       },
     ],
-    ["a list of too many members", founding({ names: tooMany.map(({ id }) => id) })],
-    ["a founding record of too many members", founding({ members: tooMany })],
-    ["a founding record without members", founding({ members: [] })],
-    ["a founding record without a cluster uid", founding({ uid: "" })],
+    ["a list of too many members", bootstrap({ names: tooMany.map(({ id }) => id) })],
+    ["a bootstrap record of too many members", bootstrap({ members: tooMany })],
+    ["a bootstrap record without members", bootstrap({ members: [] })],
+    ["a bootstrap record without a cluster uid", bootstrap({ uid: "" })],
   ])("decoding a message with %s throws RAFT_BAD_FRAME", (_name, value) => {
     expect(attempt(bodyOf(value))).toBe("RAFT_BAD_FRAME");
   });
 
-  test("a founding message with the maximum number of members is decoded", () => {
+  test("a bootstrap message with the maximum number of members is decoded", () => {
     const members = tooMany.slice(1);
-    const value = founding({ names: members.map(({ id }) => id), members });
+    const value = bootstrap({ names: members.map(({ id }) => id), members });
     expect(decodeMessage(bodyOf(value))).toEqual(value);
   });
 

@@ -50,7 +50,7 @@ const ROWS: Record<PeerMessage["type"], string> = {
   ChecksumRequest: "Speak Raft",
   ChecksumReport: "Speak Raft",
   Verdict: "Speak Raft",
-  Founding: "Speak Raft",
+  Bootstrap: "Speak Raft",
   Presence: "Speak Raft",
   PresenceResponse: "Speak Raft",
   Invitation: "Speak Raft",

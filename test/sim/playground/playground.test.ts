@@ -217,7 +217,7 @@ describe("a link", () => {
     ["501 calls", linkTo(many(write(n1), 501)), "at most 500 calls"],
     ["limits", linkTo({ ...calm, limits: { cacheBytes: 1 } }), "profile raft"],
     ["drills", linkTo({ ...calm, drills: ["full-disk"] }), "profile raft"],
-    ["a text as its founders", linkTo({ ...calm, founders: "x" }), "founders"],
+    ["a text as its initial members", linkTo({ ...calm, initialMembers: "x" }), "initialMembers"],
     ["a fault that happens without end", linkTo(withFault({ when: often })), "happen at most"],
     ["a huge fault", linkTo(withFault({ action: { type: "x".repeat(1e5) } })), "characters"],
     ["20 commands of 2 MB", linkTo(writesOf(...Array<number>(20).fill(2e6))), "bytes"],

@@ -46,7 +46,7 @@ const NOT_SHRUNK = {
 const OTHERS = {
   "only refuses a single input or answer that is too large, whatever the faults are": `
     address:HOST_LENGTH channels:MESSAGE_LENGTH,MESSAGES commands:BATCH_BYTES,ORIGIN own-release:RELEASE_LENGTH encoded-result:RESULT_BYTES
-    founding:LISTED_MEMBERS,HEARD,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
+    bootstrap:LISTED_MEMBERS,HEARD,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
     indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES unhandled-rejections:SEARCHED
     log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,DATA_DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME

@@ -94,12 +94,15 @@ test("a cluster of one whose database cannot be opened keeps it, and its advice 
 
   expect(await ask(db, "/healthz")).toBe("503 stopped: RAFT_CORRUPT\n");
   await db.close();
-  const [found = "", save = ""] = Array.from(message.matchAll(/"quorate (.*?)"/g), ([, it]) => it);
+  const [bootstrap = "", save = ""] = Array.from(
+    message.matchAll(/"quorate (.*?)"/g),
+    ([, it]) => it,
+  );
   const run = (command: string) =>
     quorate(...command.split(" ").map((word) => ({ DIR: data, FILE: backup })[word] ?? word));
   expect(await run(save)).toMatchObject({ code: 0 });
   renameSync(data, `${data}.old`);
-  expect(await run(found)).toMatchObject({ code: 0 });
+  expect(await run(bootstrap)).toMatchObject({ code: 0 });
   expect(await (await start({ data })).get("kept")).toMatchObject({ value: 1 });
 });
 
@@ -275,7 +278,7 @@ async function rescue(text: string, ...folders: readonly string[]) {
   );
   expect(saved).toMatchObject({ code: 0, stderr: "" });
   expect(contents()).toEqual(before);
-  expect(await quorate("found", "--data", data, "--backup", file)).toMatchObject({ code: 0 });
+  expect(await quorate("bootstrap", "--data", data, "--backup", file)).toMatchObject({ code: 0 });
   return { stdout: saved.stdout, rescued: await start({ data, timeoutMs: PATIENCE_MS }) };
 }
 

@@ -29,34 +29,34 @@ async function instances() {
     discover: n < 3 ? addresses.slice(0, 3) : addresses,
     electionTimeoutMs: 300,
   });
-  const found = async (): Promise<void> => {
+  const bootstrap = async (): Promise<void> => {
     const client = MemberClient.connect(addresses[0] ?? "");
     onTestFinished(() => client.close());
-    await client.found();
+    await client.bootstrap();
   };
   const startAll = (...all: number[]) => Promise.all(all.map((n) => start(optionsOf(n))));
-  return { optionsOf, found, startAll };
+  return { optionsOf, bootstrap, startAll };
 }
 
 const idsIn = async (db: Embedded) => (await db.waitForLeader()).members.map(({ id }) => id);
 
 describe("discover (embedding rule 30)", () => {
-  test("an instance is alive but not ready before found, and its calls name the command", async () => {
-    const { optionsOf, found, startAll } = await instances();
+  test("an instance is alive but not ready before bootstrap, and its calls name the command", async () => {
+    const { optionsOf, bootstrap, startAll } = await instances();
     const logger = new Lines();
     const db = await start({ ...optionsOf(0), logger });
     const others = await startAll(1, 2);
-    await logger.shows(/run "quorate found"/);
+    await logger.shows(/run "quorate bootstrap"/);
 
     expect(await ask(db, "/healthz")).toBe("200 ok\n");
-    expect(await ask(db, "/readyz")).toMatch(/^503 .*quorate found/);
-    await expect(db.put("k", 1, { timeoutMs: 500 })).rejects.toThrow("quorate found");
+    expect(await ask(db, "/readyz")).toMatch(/^503 .*quorate bootstrap/);
+    await expect(db.put("k", 1, { timeoutMs: 500 })).rejects.toThrow("quorate bootstrap");
     const waiting = db.put("k", 2, { timeoutMs: 60_000 });
-    await found();
+    await bootstrap();
 
     await Promise.all([waiting, db.ready()]);
     expect(db.member.id).toMatch(RegExp(`^${hostname().slice(0, 5)}.*-[0-9a-f]{6}$`));
-    await expect(found()).rejects.toThrow("there is a cluster already");
+    await expect(bootstrap()).rejects.toThrow("there is a cluster already");
     const metrics = await Promise.all([db, ...others].map((each) => ask(each, "/metrics")));
     expect(metrics.join("").match(/^quorate_tolerated_failures.*/gm)).toEqual([
       "quorate_tolerated_failures{} 1",
@@ -98,7 +98,7 @@ describe("discover (embedding rule 30)", () => {
     const logger = { info: lines.info, warn: warnings.warn, error: warnings.error };
     const [db] = await Promise.all([0, 1, 2].map((n) => start({ ...optionsOf(n), logger })));
 
-    await quorate("found", optionsOf(0).address ?? "", "--backup", file, "--jobs=run");
+    await quorate("bootstrap", optionsOf(0).address ?? "", "--backup", file, "--jobs=run");
     await Promise.race([lines.shows(/the job "a"/), warnings.shows(/the job "a"/)]);
 
     expect(warnings.text).not.toContain('the job "a"');
@@ -107,9 +107,9 @@ describe("discover (embedding rule 30)", () => {
   });
 
   test("a deployment replaces all instances at once without a failed call", async () => {
-    const { found, startAll } = await instances();
+    const { bootstrap, startAll } = await instances();
     const old = await startAll(0, 1, 2);
-    await found();
+    await bootstrap();
     await old[0]?.put("kept", "yes");
     const fresh = await startAll(3, 4, 5);
     const [db] = fresh as [Embedded];
@@ -132,12 +132,12 @@ describe("discover (embedding rule 30)", () => {
   });
 
   test("a leader whose file is damaged heals while a fourth instance starts and a follower leaves", async () => {
-    const { optionsOf, found } = await instances();
+    const { optionsOf, bootstrap } = await instances();
     const logger = new Lines();
     const options = { logger, snapshot: { everyEntries: 20, keepEntries: 1 }, timeoutMs: 60_000 };
     const all = await Promise.all([0, 1, 2].map((n) => start({ ...optionsOf(n), ...options })));
     const [db, leaving] = all as [Embedded, Embedded];
-    await found();
+    await bootstrap();
     for (let n = 0; n < 80; n += 1) await db.put(`large/${n}`, randomBytes(160_000));
     await makeLeader(db, db.member.id);
     const folder = join(optionsOf(0).data, "state");
@@ -160,9 +160,9 @@ describe("discover (embedding rule 30)", () => {
   });
 
   test("only the last process of a folder leaves, even if it did not run the member", async () => {
-    const { optionsOf, found, startAll } = await instances();
+    const { optionsOf, bootstrap, startAll } = await instances();
     const [db] = (await startAll(0, 1, 2)) as [Embedded];
-    await found();
+    await bootstrap();
     const [first, second] = [
       await start({ ...optionsOf(3), thread: true }),
       await start(optionsOf(3)),
@@ -188,10 +188,10 @@ describe("discover (embedding rule 30)", () => {
   });
 
   test("close stops waiting for a successor after its time limit", async () => {
-    const { optionsOf, found } = await instances();
+    const { optionsOf, bootstrap } = await instances();
     const slow = { electionTimeoutMs: 3_000 };
     const all = await Promise.all([0, 1, 2].map((n) => start({ ...optionsOf(n), ...slow })));
-    await found();
+    await bootstrap();
     const startedAt = performance.now();
     await Promise.all(all.map((db) => db.close({ timeoutMs: 100 })));
     expect(performance.now() - startedAt).toBeLessThan(30_000);

@@ -100,7 +100,7 @@ describe("one member per folder (embedding rule 14)", () => {
     });
   });
 
-  test("a folder that was founded alone accepts peers only after it has grown (embedding rule 15) @slow", async () => {
+  test("a folder that was bootstrapped alone accepts peers only after it has grown (embedding rule 15) @slow", async () => {
     const { optionsOf, addressOf } = await threeMembers();
     const { data } = optionsOf(1);
     const alone = await start({ data });
@@ -200,7 +200,7 @@ describe("options (embedding rule 15)", () => {
   });
 });
 
-test("before the founding, calls say which peers are missing, and workers wait (embedding rule 16) @slow", async () => {
+test("before the bootstrap, calls say which peers are missing, and workers wait (embedding rule 16) @slow", async () => {
   const { optionsOf, addressOf } = await threeMembers();
   const [db] = await Promise.all([start(optionsOf(1)), start(optionsOf(2))]);
   const worked = new Promise((resolve, reject) => {

@@ -73,8 +73,8 @@ describe("the data folder (embedding rule 24)", () => {
   });
 });
 
-/** Founds a cluster of one, and returns the options that start its folder with peers. */
-async function foundedAlone(use: (db: Embedded) => Promise<unknown>) {
+/** Bootstraps a cluster of one, and returns the options that start its folder with peers. */
+async function bootstrappedAlone(use: (db: Embedded) => Promise<unknown>) {
   const { optionsOf } = await threeMembers();
   const db = await start({ data: optionsOf(1).data });
   await db.ready();
@@ -85,7 +85,7 @@ async function foundedAlone(use: (db: Embedded) => Promise<unknown>) {
 
 describe("a cluster of one that gets peers (embedding rule 25)", () => {
   test("an unused one is moved aside with a warning, also if several processes start", async () => {
-    const optionsOf = await foundedAlone(async (db) => {
+    const optionsOf = await bootstrappedAlone(async (db) => {
       void db.queue("mail").work(() => undefined);
       void db.cron("report", "0 0 29 2 *", () => undefined);
       await db.grantLease();
@@ -132,13 +132,13 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
       (db) => new Promise((resolve) => void db.cron("tick", { everyMs: 1000 }, resolve)),
     ],
   ])("one that had %s is refused", async (_, use) => {
-    const optionsOf = await foundedAlone(use);
+    const optionsOf = await bootstrappedAlone(use);
 
     await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
   });
 
   test("a move that fails leaves no state without its log", async () => {
-    const optionsOf = await foundedAlone(() => Promise.resolve());
+    const optionsOf = await bootstrappedAlone(() => Promise.resolve());
     const { data } = optionsOf(1);
     const wallTime = vi.spyOn(systemClock, "wallTime").mockReturnValue(1);
     onTestFinished(() => wallTime.mockRestore());
@@ -151,7 +151,7 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
   });
 
   test("one whose log is lost keeps its state, also after a refused start", async () => {
-    const optionsOf = await foundedAlone((db) => db.put("key", 1));
+    const optionsOf = await bootstrappedAlone((db) => db.put("key", 1));
     const { data } = optionsOf(1);
     for (const name of ["guard", "log"]) rmSync(join(data, name), { recursive: true });
     await expect(start({ data })).rejects.toMatchObject({ code: "RAFT_CORRUPT" });
@@ -168,15 +168,17 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
   });
 
-  test("one that was founded from a backup is refused", async () => {
+  test("one that was bootstrapped from a backup is refused", async () => {
     const backup = join(await temporaryFolder(), "backup");
-    const optionsOf = await foundedAlone(async (db) => {
+    const optionsOf = await bootstrappedAlone(async (db) => {
       await db.put("key", 1);
       await quorate("backup", backup, "--endpoints", (await db.member.status()).address);
     });
     const { data } = optionsOf(1);
     rmSync(data, { recursive: true });
-    expect(await quorate("found", "--data", data, "--backup", backup)).toMatchObject({ code: 0 });
+    expect(await quorate("bootstrap", "--data", data, "--backup", backup)).toMatchObject({
+      code: 0,
+    });
 
     await expect(start(optionsOf(1))).rejects.toMatchObject({ code: "RAFT_WRONG_CLUSTER" });
   });

@@ -19,16 +19,16 @@ async function production() {
   await db.schedule("often", { everyMs: 1000, queue: "reports", overlap: "allow" });
   await db.close();
   await quorate("backup", file, "--data", old, "--copies");
-  const found = (...flags: string[]) =>
-    quorate("found", "--data", data, "--backup", file, ...flags);
-  return { data, found };
+  const bootstrap = (...flags: string[]) =>
+    quorate("bootstrap", "--data", data, "--backup", file, ...flags);
+  return { data, bootstrap };
 }
 
 test("store rules 330 and 331: a paused copy starts no job and no schedule until one command, which leaves a paused queue paused", async () => {
-  const { data, found } = await production();
-  expect((await found()).stderr).toMatch(/jobs and 1 schedule: add "--jobs run"/);
+  const { data, bootstrap } = await production();
+  expect((await bootstrap()).stderr).toMatch(/jobs and 1 schedule: add "--jobs run"/);
   expect(existsSync(data)).toBe(false);
-  await found("--jobs", "pause");
+  await bootstrap("--jobs", "pause");
   const db = await start({ data, thread: false });
   const at = ["--endpoints", (await db.member.status()).address];
   const schedules = await db.listSchedules();
@@ -48,16 +48,16 @@ test("store rules 330 and 331: a paused copy starts no job and no schedule until
 });
 
 test("store rule 332: embed without options refuses a folder that was restored for a fixed member", async () => {
-  const { data, found } = await production();
+  const { data, bootstrap } = await production();
 
-  await found("--jobs", "run", "--id", "n1", "--address", "127.0.0.1:7000");
+  await bootstrap("--jobs", "run", "--id", "n1", "--address", "127.0.0.1:7000");
 
   await expect(start({ data, thread: false })).rejects.toThrow("not belong to a cluster of one");
 });
 
 test("a cluster of one with its own id is restored, and a watch from the old cluster reads the state again", async () => {
-  const { data, found } = await production();
-  await found("--jobs", "run", "--id", "shop");
+  const { data, bootstrap } = await production();
+  await bootstrap("--jobs", "run", "--id", "shop");
   const db = await start({ data, id: "shop", thread: false });
   await db.put("new", 1);
 

@@ -139,7 +139,7 @@ test("after a restore, an old lease gets 410 although its index has a lease, and
   await first.stop();
 
   await quorate(
-    "found",
+    "bootstrap",
     "--backup",
     file,
     "--id",

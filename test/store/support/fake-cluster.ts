@@ -221,7 +221,7 @@ export class FakeCluster implements ClientLink {
         this.setMembers(...new Set([...kept, ...added]));
         return { index: this.index, members: this.#status(node).members };
       },
-      found: () => Promise.resolve(),
+      bootstrap: () => Promise.resolve(),
       cancelMemberChange: async ({ signal }) => {
         await this.#change(node, "cancel", signal);
         return { index: this.index, members: this.#status(node).members };

@@ -178,7 +178,7 @@ test("a voter with discover keeps its vote during pm2 reload, and hands it over 
   );
   const operator = MemberClient.connect(service.addressOf(1));
   onTestFinished(() => operator.close());
-  await operator.found();
+  await operator.bootstrap();
   const sparePort = await freePorts();
   addresses.push(`127.0.0.1:${sparePort + 1}`);
   await service.project.run("server.ts", environmentOf(3, sparePort)).listening();

@@ -219,7 +219,7 @@ test("a restored backup and an imported export have right indexes", async () => 
   await writeFile(exported, (await old.run("export")).stdout);
 
   const flags = ["--data", join(folder, "data/n1"), "--id", "n1", "--address", "127.0.0.1:7000"];
-  expect(await quorate("found", "--backup", backup, ...flags)).toMatchObject({ code: 0 });
+  expect(await quorate("bootstrap", "--backup", backup, ...flags)).toMatchObject({ code: 0 });
   const restored = await services(2, folder, ["n1"]);
   expect(await statesIn(restored.db)).toEqual(READY);
   expect(await audit(restored.db)).toBe(5000);

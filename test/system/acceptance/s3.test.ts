@@ -1,5 +1,5 @@
 /**
- * Runs `examples/s3-backup.ts` against SeaweedFS, and founds a cluster from its backup. Needs the npm registry, and `weed` on the path,
+ * Runs `examples/s3-backup.ts` against SeaweedFS, and bootstraps a cluster from its backup. Needs the npm registry, and `weed` on the path,
  * for example from conda-forge. So only `npm run test:separate -- s3` runs it.
  */
 
@@ -76,7 +76,7 @@ async function startServer(): Promise<string> {
   return url;
 }
 
-test("the recipe uploads backups of more than 5 MiB, keeps the last two of each cluster, and a cluster is founded from one", async () => {
+test("the recipe uploads backups of more than 5 MiB, keeps the last two of each cluster, and a cluster is bootstrapped from one", async () => {
   const [{ s3Client, backUp }, endpoint] = await Promise.all([installRecipe(), startServer()]);
   const credentials = { accessKeyId: "shop", secretAccessKey: "secret" };
   const client = s3Client({ endpoint, region: "local", forcePathStyle: true, credentials });
@@ -91,7 +91,7 @@ test("the recipe uploads backups of more than 5 MiB, keeps the last two of each 
   while (names.length < 3) names.push(await backUp(db, client, BUCKET, 2));
 
   expect((await db.get("_backup")).value).toBeGreaterThan(0);
-  // After a loss of all instances, an operator can found an empty cluster by mistake.
+  // After a loss of all instances, an operator can bootstrap an empty cluster by mistake.
   const ofEmpty = await backUp(await start({ data: join(folder, "empty") }), client, BUCKET, 1);
   const listing = await (await fetch(`${endpoint}/${BUCKET}?list-type=2`)).text();
   expect(listing.match(/(?<=<Key>)[^<]+/g)).toEqual(["other", ...names.slice(1), ofEmpty]);
@@ -106,9 +106,9 @@ test("the recipe uploads backups of more than 5 MiB, keeps the last two of each 
   const fresh = await Promise.all(
     discover.map((address, n) => start({ data: join(folder, `${n}`), address, discover })),
   );
-  expect(await quorate("found", `127.0.0.1:${port}`, "--backup", file, "--jobs=run")).toMatchObject(
-    { code: 0 },
-  );
+  expect(
+    await quorate("bootstrap", `127.0.0.1:${port}`, "--backup", file, "--jobs=run"),
+  ).toMatchObject({ code: 0 });
   for (const [at, value] of values.entries())
     expect(value.equals((await fresh[at % 3]?.get(`${at}`))?.value as Uint8Array)).toBe(true);
 });

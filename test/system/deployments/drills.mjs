@@ -23,7 +23,7 @@ const voterIds = async () => (await platform.voters()).map(({ id }) => id).toSor
 const zones = async () => new Set((await voters()).map(({ zone }) => zone));
 const allRun = (instances) => Promise.all(instances.map(({ runs }) => runs));
 
-/** Lets the time pass in which a cluster would change its members or found itself, if it were going to. */
+/** Lets the time pass in which a cluster would change its members or bootstrap itself, if it were going to. */
 const watch = () => pause(13_000);
 
 function within(limit, actual) {
@@ -306,13 +306,13 @@ const DRILLS = {
       const [survivors, fresh] = [[...running], startMany(3)];
       await allRun(fresh);
       await assert.rejects(
-        quorate("found", NAME, "--backup", file, "--jobs=run"),
+        quorate("bootstrap", NAME, "--backup", file, "--jobs=run"),
         /there is a cluster already/,
       );
       await kill(survivors);
       orders.acknowledged = kept;
       await assertNoCluster(fresh);
-      await quorate("found", NAME, "--backup", file, "--jobs=run");
+      await quorate("bootstrap", NAME, "--backup", file, "--jobs=run");
       await Promise.all([allReady(fresh), platform.reconnect()]);
       return `\n${output.trimEnd().replaceAll(/^/gm, "    ")}`;
     });
@@ -339,7 +339,7 @@ const DRILLS = {
 const first = [0, 0, 0, 1, 2].map((zone) => start({ zone: `zone-${zone}` }));
 await allRun(first);
 await assertNoCluster(first);
-await quorate("found", NAME);
+await quorate("bootstrap", NAME);
 await allReady(first);
 
 for (const [title, drill] of Object.entries(DRILLS)) {

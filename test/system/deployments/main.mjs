@@ -22,7 +22,7 @@ async function killVoter() {
   await start(1);
 }
 
-console.log(await platform.found(5));
+console.log(await platform.bootstrap(5));
 for (let round = 1; round <= DEPLOYMENTS; round += 1) {
   const old = [...running];
   let [swaps, voters] = [0, await platform.voters()];

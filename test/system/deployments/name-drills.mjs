@@ -65,7 +65,7 @@ export const NAME_DRILLS = {
       shell(`ip -n ${name} address add ${hosts[at]}/64 dev eth0 nodad`);
     await withRecords(hosts, async () => {
       await Promise.all(fresh.map(({ runs }) => runs));
-      await platform.quorate("found", NAME);
+      await platform.quorate("bootstrap", NAME);
       await Promise.all([allReady(fresh), platform.reconnect()]);
       await platform.untilWhole();
     });

@@ -147,11 +147,11 @@ export const kill = (instances, options) => stop(instances, { ...options, signal
 export const startMany = (count, options) => Array.from({ length: count }, () => start(options));
 export const allReady = (instances) => Promise.all(instances.map(({ ready }) => ready));
 
-/** Starts instances, and founds their cluster. Returns what the command prints. */
-export async function found(count, options, ...flags) {
+/** Starts instances, and bootstraps their cluster. Returns what the command prints. */
+export async function bootstrap(count, options, ...flags) {
   const instances = startMany(count, options);
   await Promise.all(instances.map(({ runs }) => runs));
-  const output = await quorate("found", NAME, ...flags);
+  const output = await quorate("bootstrap", NAME, ...flags);
   await allReady(instances);
   return output;
 }

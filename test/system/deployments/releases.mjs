@@ -260,7 +260,7 @@ const DRILLS = {
 
 for (const [title, drill] of Object.entries(DRILLS)) {
   if (!new RegExp(process.argv[2] ?? "").test(title)) continue;
-  await platform.found(3, optionsOf(""));
+  await platform.bootstrap(3, optionsOf(""));
   await platform.reconnect();
   await fill(500);
   const result = await drill();

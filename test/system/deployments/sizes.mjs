@@ -45,7 +45,7 @@ async function measure(size) {
   };
 }
 
-await platform.found(3, options);
+await platform.bootstrap(3, options);
 const results = new Map(SIZES.map((size) => [size, []]));
 for (let round = 0; round < ROUNDS; round += 1)
   for (const [size, all] of results) all.push(await measure(size));

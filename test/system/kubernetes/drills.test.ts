@@ -269,7 +269,7 @@ drill("the CronJob writes a backup", async (pods, context) => {
 });
 
 /**
- * Runs `steps`, and then founds a new cluster from last.backup. Returns the client's counter in the new cluster, and its last acknowledged
+ * Runs `steps`, and then bootstraps a new cluster from last.backup. Returns the client's counter in the new cluster, and its last acknowledged
  * value in the old one. The client must not write to the new cluster, because the addresses have changed.
  */
 async function restoreAfter(

@@ -224,7 +224,7 @@ export class Installation {
       const attempt = (repetitions: number): Promise<string> =>
         shell(`${programs}\n${command}`, this.#folder).catch(async (error: unknown) => {
           // "kubectl exec" fails while no pod runs.
-          if (repetitions === 0 || !command.includes("quorate found")) throw error;
+          if (repetitions === 0 || !command.includes("quorate bootstrap")) throw error;
           process.stderr.write(`Repeating: ${String(error).split("\n").slice(2).join(" ")}\n`);
           await delay(3000);
           return await attempt(repetitions - 1);

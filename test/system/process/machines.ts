@@ -212,7 +212,7 @@ export class Machines {
   }
 }
 
-/** Saves stopped members with these options of `quorate backup`, and founds a cluster on a new disk of `id`. Returns the first output. */
+/** Saves stopped members with these options of `quorate backup`, and bootstraps a cluster on a new disk of `id`. Returns the first output. */
 export async function comeBack(
   machines: Machines,
   id: string,
@@ -221,8 +221,8 @@ export async function comeBack(
   const file = join(await temporaryFolder(), "backup");
   const saved = await quorate("backup", file, ...options);
   expect(saved).toMatchObject({ code: 0, stderr: "" });
-  machines.insertDisk(id, "founded");
+  machines.insertDisk(id, "bootstrapped");
   const member = ["--id", id, "--address", machines.address(id), "--data", machines.folder(id)];
-  expect(await quorate("found", "--backup", file, ...member)).toMatchObject({ code: 0 });
+  expect(await quorate("bootstrap", "--backup", file, ...member)).toMatchObject({ code: 0 });
   return saved.stdout;
 }

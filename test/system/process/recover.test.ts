@@ -56,10 +56,10 @@ test("a backup under load contains every acknowledged write and no half transfer
 
   const address = `127.0.0.1:${await freeBasePort(1)}`;
   const place = ["--id", "b1", "--data", join(folder, "restored")];
-  const restored = await new Program("found", "--backup", file, ...place, "--address", address)
+  const restored = await new Program("bootstrap", "--backup", file, ...place, "--address", address)
     .ended;
   expect(restored).toMatchObject({ code: 0, stderr: "" });
-  const again = await quorate("found", "--backup", file, ...place, "--address", address);
+  const again = await quorate("bootstrap", "--backup", file, ...place, "--address", address);
   expect(again.stderr).toContain("has data");
   const member = startMember("node", ...place, "--peers", `b1=${address}`, ...TIMING);
   await member.shows(/leader in term/);

@@ -26,7 +26,7 @@ const WAYS: Record<string, (machines: Machines, path: string) => Promise<() => P
     await succeed("backup", path, "--endpoints", address);
     return () =>
       succeed(
-        "found",
+        "bootstrap",
         "--backup",
         path,
         "--id",

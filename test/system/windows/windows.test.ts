@@ -128,7 +128,7 @@ test("a blocked rename succeeds when the file becomes free, and fails if the fil
 
   await backup.ends();
   await quorate(
-    `found --jobs run --backup busy.backup --id n1 --address ${address} --data restored`,
+    `bootstrap --jobs run --backup busy.backup --id n1 --address ${address} --data restored`,
   ).ends();
   expect(await quorate(`export --endpoints ${address}`).ends()).toContain("hello");
 });

@@ -4,7 +4,7 @@
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import {
-  foundCluster,
+  bootstrapCluster,
   readBackup,
   readLog,
   rescueStopped,
@@ -46,13 +46,13 @@ test("a backup of a member becomes a new cluster, but never replaces the data in
   expect(await member.diagnostics()).toMatchObject({ status: { id: "n1" } });
   await writeBackup(file, { ...(await member.backup()), createdAt: Date.now() });
   await node.stop();
-  const founder = { clusterId: "quorate", id: "n1", address };
+  const firstMember = { clusterId: "quorate", id: "n1", address };
   const before = await readLog(old, { limit: 10 });
 
   await expect(
-    foundCluster(fileStorage(old), founder, await readBackup(file)),
+    bootstrapCluster(fileStorage(old), firstMember, await readBackup(file)),
   ).rejects.toMatchObject({ code: "RAFT_CHANGE_UNSAFE" });
-  await foundCluster(fileStorage(join(folder, "new")), founder, await readBackup(file));
+  await bootstrapCluster(fileStorage(join(folder, "new")), firstMember, await readBackup(file));
 
   expect(await readLog(old, { limit: 10 })).toEqual(before);
   expect(await addAt(address, join(folder, "new"))).toMatchObject({ total: 10 });
@@ -63,10 +63,10 @@ test("the folder of a stopped member can be checked, and becomes a new cluster",
   await node.stop();
   expect(await verifyLog(old)).toMatchObject({ id: "n1", damage: [], failure: undefined });
 
-  const founder = { clusterId: "quorate", id: "n1", address };
+  const firstMember = { clusterId: "quorate", id: "n1", address };
   const rescue = (lost: [] | "all") =>
     rescueStopped([old], { lost }, (backup) =>
-      foundCluster(fileStorage(join(folder, "new")), founder, backup),
+      bootstrapCluster(fileStorage(join(folder, "new")), firstMember, backup),
     );
   await expect(rescue([])).rejects.toThrow("a majority still exists");
   await rescue("all");

@@ -114,7 +114,7 @@ test("a damaged backup is not restored, and no data folder is created", async ()
   await writeFile(path, (await readFile(path)).subarray(0, -1));
   const data = join(folder, "data");
   const restore = [
-    "found",
+    "bootstrap",
     "--backup",
     path,
     "--id",
@@ -136,15 +136,17 @@ test("backup --check writes nothing, also with --force", async () => {
 
 test.each([
   ["--address localhost:7000 --data data", "--address needs --id"],
-  ["localhost:7000 --data data", "found needs either"],
-  ["--id n1 --address localhost:7000", "found needs either"],
+  ["localhost:7000 --data data", "bootstrap needs either"],
+  ["--id n1 --address localhost:7000", "bootstrap needs either"],
   // An unset variable in a script must not swallow the next option.
   ["--data --json", "--data needs a value"],
   ["--id n1 --data data --address --json", "--address must be host:port"],
   ["--data data --address localhost:7000 --id --json", "--id needs a value"],
   ["--data data --cluster-id --json", "--cluster-id needs"],
-])("found refuses the options %s", async (options, message) => {
-  await expect(run(["found", "--backup", path, ...options.split(" ")])).rejects.toThrow(message);
+])("bootstrap refuses the options %s", async (options, message) => {
+  await expect(run(["bootstrap", "--backup", path, ...options.split(" ")])).rejects.toThrow(
+    message,
+  );
 });
 
 test.each(["mkfifo", "mkdir", "ln -s /dev/null", "ln -s missing"])(

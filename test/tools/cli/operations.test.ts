@@ -152,13 +152,13 @@ describe("the documented commands for machines", () => {
       expect(await execute(documented("check the data"))).toContain("were equal");
       await execute(documented("back up"));
       await Promise.all(["n2", "n4"].map(stop));
-      const found = documented("fixed members");
+      const bootstrap = documented("fixed members");
       for (const source of ["running members", "stopped members", "volume snapshots"]) {
         if (source !== "running members") await stop("n1");
         await execute(`${documented(source).replace("n3", "n4")} --force`);
         if (source === "running members") continue;
         wipe("n1");
-        expect(await execute(found)).toContain("quorate members add");
+        expect(await execute(bootstrap)).toContain("quorate members add");
         await launch("n1", "124");
         expect(await execute("quorate kv get greeting")).toBe("hello\n");
       }
@@ -257,7 +257,7 @@ class Pods {
   async #execute(command: string): Promise<string> {
     const direct = command
       .replace(/ - (.*)[<>] (\S+)$/, " $2 $1")
-      .replace("found quorate:7000", `found 127.0.0.1:${this.#basePort}`)
+      .replace("bootstrap quorate:7000", `bootstrap 127.0.0.1:${this.#basePort}`)
       .replace(/\w+\.backup/, "/tmp/$&");
     return await outputOf(...this.#local(direct).trim().split(" ").slice(1));
   }
@@ -297,7 +297,7 @@ class Pods {
 
 describe("the documented commands for Kubernetes", () => {
   test(
-    "a cluster of pods is founded, upgraded and restored, and survives lost disks @nightly",
+    "a cluster of pods is bootstrapped, upgraded and restored, and survives lost disks @nightly",
     async () => {
       const manifest = textOf("deploy/kubernetes.yaml");
       const pods = new Pods(await temporaryFolder(), await freeBasePort(10), manifest);
@@ -336,7 +336,7 @@ describe("the documented commands for Kubernetes", () => {
 
     const pods = new Pods(folder, await freeBasePort(10), manifest);
     await pods.kubectl("kubectl apply --filename deploy/kubernetes.yaml");
-    await pods.kubectl("quorate found quorate:7000");
+    await pods.kubectl("quorate bootstrap quorate:7000");
     await pods.probe("readiness", "quorate-1");
     expect(manifest).not.toContain("--secret-file");
   });

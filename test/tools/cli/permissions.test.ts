@@ -30,7 +30,7 @@ test("the data, a backup, a report and restored data are private, except for the
     await quorate("backup", backup, "--endpoints", address),
     await quorate("report", join(folder, "report"), "--endpoints", address),
     await member.stop(),
-    await quorate("found", "--backup", backup, ...place("restored"), "--address", address),
+    await quorate("bootstrap", "--backup", backup, ...place("restored"), "--address", address),
   ];
 
   expect(ended).toMatchObject([{ code: 0 }, { code: 0 }, { code: 0 }, { code: 0 }]);

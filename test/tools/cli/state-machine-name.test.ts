@@ -102,7 +102,7 @@ test("a client passes over an endpoint with another state machine", async () => 
   expect([(await wrong.node.read()).answer, (await right.node.read()).answer]).toEqual([0, 1]);
 });
 
-test("members with different state machines found no cluster, and say why", async () => {
+test("members with different state machines bootstrap no cluster, and say why", async () => {
   const port = await freePorts();
   const members = [0, 1].map((n) => ({ id: `n${n + 1}`, address: `127.0.0.1:${port + n}` }));
   const lines: string[] = [];
@@ -158,7 +158,7 @@ test("a restored backup and its folder only open with their own state machine @s
   await node.stop();
 
   const restored = await quorate(
-    "found",
+    "bootstrap",
     "--backup",
     file,
     "--id",

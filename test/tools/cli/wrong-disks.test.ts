@@ -134,7 +134,7 @@ test("a member that was added and has stopped cannot be replaced before its new 
   );
 });
 
-test("founders name the address of a forgotten process once, and go on when it has stopped", async () => {
+test("initial members name the address of a forgotten process once, and go on when it has stopped", async () => {
   const { at, path, start, stop } = await cluster();
   for (const id of ["n1", "n2"]) {
     await stop(id);

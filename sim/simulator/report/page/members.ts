@@ -19,7 +19,7 @@ const MESSAGE_COLORS: Readonly<Record<string, string>> = {
   AppendEntriesResponse: "#6ba3ea",
   Heartbeat: "#9aa4b2",
   HeartbeatResponse: "#c3cad4",
-  Founding: "#a5805a",
+  Bootstrap: "#a5805a",
   InstallSnapshot: "#0f8a7e",
   InstallSnapshotResponse: "#5cbcb2",
   SnapshotChunk: "#0f8a7e",

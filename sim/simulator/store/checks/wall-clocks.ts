@@ -28,14 +28,15 @@ const SLACK_MS = 600_000;
 
 /** Returns `undefined` if the wall clocks jump. */
 export function steadyClocksOf(schedule: Schedule): SteadyClocks | undefined {
-  const { seed, nodes, founders = nodes, faults, durationMs } = schedule;
+  const { seed, nodes, initialMembers = nodes, faults, durationMs } = schedule;
   if (schedule.drills !== undefined) return {};
   const rng = new Rng(seed, "wall clocks");
   const kind = rng.pick(["jumping", "correct", "one wrong"]);
   if (kind === "jumping") return undefined;
-  const hasMajority = founders >= 3 && !faults.some(({ action }) => SHRINKING.has(action.type));
+  const hasMajority =
+    initialMembers >= 3 && !faults.some(({ action }) => SHRINKING.has(action.type));
   if (kind === "correct" || !hasMajority) return {};
-  return { wrong: { slot: rng.below(founders), untilUs: 1000 * durationMs } };
+  return { wrong: { slot: rng.below(initialMembers), untilUs: 1000 * durationMs } };
 }
 
 /** Reads a key whose lifetime is over. `index` is that of its write. */

@@ -8,7 +8,7 @@ import type { LogIndex, NodeId, SnapshotMeta, Term } from "../../core/types.ts";
 import type { RepairRequest, SnapshotChunk, StateRequest } from "../../interfaces/transport.ts";
 import { sizeOf } from "../../util/check-options.ts";
 import type { FileRefusal, IncomingFiles } from "../../interfaces/state-files.ts";
-import { nameOf } from "../../core/founding.ts";
+import { nameOf } from "../../core/bootstrap.ts";
 import { RaftError } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { Settings } from "../options.ts";

@@ -23,7 +23,7 @@ import type {
 } from "../../interfaces/transport.ts";
 import { format } from "../../util/check-options.ts";
 import type { StateFiles } from "../../interfaces/state-files.ts";
-import { nameOf } from "../../core/founding.ts";
+import { nameOf } from "../../core/bootstrap.ts";
 import { messageOf } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import { atLimit } from "../../util/bounds.ts";

@@ -63,7 +63,7 @@ export class StoredSnapshots {
 
   onSwitching(id: string): void {
     this.#switching.push(id);
-    // The first snapshot of a cluster that is founded from a backup was neither taken nor received.
+    // The first snapshot of a cluster that is bootstrapped from a backup was neither taken nor received.
     this.#all.add(id);
   }
 

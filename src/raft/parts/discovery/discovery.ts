@@ -1,14 +1,14 @@
 /**
- * Every instance's part of the option `discover`: finds the other instances, reports to the leader, founds a cluster at an operator's
+ * Every instance's part of the option `discover`: finds the other instances, reports to the leader, bootstraps a cluster at an operator's
  * request, and leaves it.
  *
- * The addresses are only hints. An instance never founds a cluster by itself, because an empty disk cannot tell a first start from a
+ * The addresses are only hints. An instance never bootstraps a cluster by itself, because an empty disk cannot tell a first start from a
  * cluster that is lost or unreachable. A missing address removes no member.
  *
  * All constants for times are in election timeouts, which are half a second by default.
  */
 
-import { MAX_LISTED_MEMBERS, nameOf } from "../../core/founding.ts";
+import { MAX_LISTED_MEMBERS, nameOf } from "../../core/bootstrap.ts";
 import { isStalled } from "../../core/health.ts";
 import { configurationAt, configurationsSince, has, membersOf } from "../../core/membership.ts";
 import { clusterUidOf, configurationOf, type RaftState } from "../../core/state.ts";
@@ -27,19 +27,19 @@ import { privateError, privateText } from "../../util/logging.ts";
 import { abortable, Scope, withUnknownOutcome } from "../../util/scope.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
 import { inChunks } from "../../interfaces/storage.ts";
-import type { Founder } from "../founding.ts";
+import type { Bootstrapper } from "../bootstrap.ts";
 import { Healing, type HealingParts } from "./healing.ts";
 import { Leaving } from "./graceful-leave.ts";
 import { otherStateMachine } from "../peer-addresses.ts";
 import { ABSENT_AFTER, DEAD_AFTER } from "./voter-plan.ts";
 import { firstSnapshot } from "../first-snapshot.ts";
 
-type OtherParts = HealingParts & { readonly founder: Founder };
+type OtherParts = HealingParts & { readonly bootstrapper: Bootstrapper };
 
 /** The instance that has answered at an address, or an error text. */
 type Answer = PeerIdentity | string;
 
-/** Time between two steps: of the leader's plan, of a founding, and of an instance that is leaving. */
+/** Time between two steps: of the leader's plan, of a bootstrap, and of an instance that is leaving. */
 const STEP = 0.25;
 
 /** Time between two reports to the leader, and between two searches while there is no leader. */
@@ -51,14 +51,14 @@ const LEADER_INTERVAL = 60;
 /** Maximum time for the addresses, and then for the answers at them. */
 const ANSWER_WITHIN = 4;
 
-/** Maximum time for the answers before a founding. It needs all of them, and instances that have just started are busy. */
-const FOUNDER_ANSWERS_WITHIN = 20;
+/** Maximum time for the answers before a bootstrap. It needs all of them, and instances that have just started are busy. */
+const BOOTSTRAP_ANSWERS_WITHIN = 20;
 
 /** Time for which an instance that has answered stays known. A name server may return other addresses each time. */
 const REMEMBERED_FOR = 10;
 
-/** Maximum time for a founding. */
-const FOUND_WITHIN = 30;
+/** Maximum time for a bootstrap. */
+const BOOTSTRAP_WITHIN = 30;
 
 /** Maximum number of addresses that are asked. A deployment can double the instances for a while. */
 const MAX_ADDRESSES = 2 * MAX_LISTED_MEMBERS;
@@ -77,7 +77,7 @@ export class Discovery implements Part {
   readonly #parts: OtherParts;
   readonly #running: Scope;
   readonly #startedAt: number;
-  /** The instances that have answered recently or take part in a founding, by id. Only the former have a `clusterUid`. */
+  /** The instances that have answered recently or take part in a bootstrap, by id. Only the former have a `clusterUid`. */
   readonly #found = new Map<string, Member & { clusterUid?: string; readonly at: number }>();
   #searchedAt = -Infinity;
   #isSearching = false;
@@ -117,13 +117,13 @@ export class Discovery implements Part {
 
   /** Takes steps until `stop` is called. */
   async run(): Promise<void> {
-    this.#parts.founder.explain("it is looking for the other instances");
+    this.#parts.bootstrapper.explain("it is looking for the other instances");
     while (!this.#running.hasEnded) {
       const interval = this.healing === undefined ? INTERVAL : LEADER_INTERVAL;
       const follows = this.#leader !== undefined && this.healing === undefined;
       if (!follows && !this.#isSearching && this.#since(this.#searchedAt) >= interval)
         void this.#search();
-      if (follows) this.#parts.founder.explain(JOINING);
+      if (follows) this.#parts.bootstrapper.explain(JOINING);
       this.#forget();
       this.#report();
       this.healing?.step();
@@ -148,14 +148,14 @@ export class Discovery implements Part {
     else transport.send({ type: "PresenceResponse", from: raft.id, to: from, advice });
   }
 
-  /** Implements `RaftNode.found`. */
-  async found(signal: AbortSignal | undefined, backup: FirstState | undefined): Promise<void> {
-    const members = await this.#founders();
+  /** Implements `RaftNode.bootstrap`. */
+  async bootstrap(signal: AbortSignal | undefined, backup: FirstState | undefined): Promise<void> {
+    const members = await this.#initialMembers();
     if (signal?.aborted === true) throw rejection("RAFT_ABORTED", "the caller has given up");
     const hasLeader = (): boolean => this.#leader !== undefined && this.#state.commitIndex > 0;
-    // The caller can give up at any time, so the founding goes on without it.
+    // The caller can give up at any time, so the bootstrap goes on without it.
     await abortable(
-      () => (backup === undefined ? this.#invite(members, hasLeader) : this.#foundFrom(backup)),
+      () => (backup === undefined ? this.#invite(members, hasLeader) : this.#bootstrapFrom(backup)),
       signal,
     );
   }
@@ -166,12 +166,12 @@ export class Discovery implements Part {
     const startedAt = clock.now();
     while (!isDone()) {
       if (this.#running.hasEnded) withUnknownOutcome(this.#running.signal.reason);
-      if (this.#since(startedAt) >= FOUND_WITHIN) {
-        const why = this.#parts.founder.obstacle ?? "no leader was elected";
+      if (this.#since(startedAt) >= BOOTSTRAP_WITHIN) {
+        const why = this.#parts.bootstrapper.obstacle ?? "no leader was elected";
         const text =
           this.#state.log.lastIndex > 0
-            ? 'the cluster is founded, but has no working leader yet, and it goes on by itself: see "quorate status"'
-            : `the cluster is not founded yet, so try again: ${why}`;
+            ? 'the cluster is bootstrapped, but has no working leader yet, and it goes on by itself: see "quorate status"'
+            : `the cluster is not bootstrapped yet, so try again: ${why}`;
         throw new RaftError("RAFT_TIMEOUT", text, { outcome: "unknown" });
       }
       this.#accept(members);
@@ -182,10 +182,10 @@ export class Discovery implements Part {
   }
 
   /**
-   * Stages the backup, and coordinates a founding as usual, which keeps all instances out of other foundings. Then this instance becomes the
+   * Stages the backup, and coordinates a bootstrap as usual, which keeps all instances out of other bootstraps. Then this instance becomes the
    * only voter, and its plan adds the others.
    */
-  async #foundFrom(backup: FirstState): Promise<void> {
+  async #bootstrapFrom(backup: FirstState): Promise<void> {
     const { address, clock, raft, random, stateMachineName, storage } = this.#settings;
     if (backup.stateMachine !== stateMachineName) {
       const text = `the backup belongs to the state machine "${backup.stateMachine}", but the instances run "${stateMachineName}"`;
@@ -193,20 +193,20 @@ export class Discovery implements Part {
     }
     const self = { id: raft.id, address };
     const snapshot = firstSnapshot(self, backup, clock.wallTime(), random);
-    const isUsed = (): boolean => this.#parts.founder.foundedFrom === snapshot;
+    const isUsed = (): boolean => this.#parts.bootstrapper.bootstrappedFrom === snapshot;
     try {
       await this.#stage(snapshot.id, backup.chunks);
       // An upload can take long.
-      const members = [self, ...(await this.#founders()).filter(({ id }) => id !== raft.id)];
+      const members = [self, ...(await this.#initialMembers()).filter(({ id }) => id !== raft.id)];
       const hasLog = (): boolean => this.#state.log.lastIndex > 0;
-      await this.#parts.founder.withBackup(snapshot, () => this.#invite(members, hasLog));
+      await this.#parts.bootstrapper.withBackup(snapshot, () => this.#invite(members, hasLog));
     } finally {
       if (!isUsed() && !this.#running.hasEnded) await storage.dropSnapshot(snapshot.id);
     }
     if (!isUsed())
       throw rejection(
         "RAFT_INVALID_OPTION",
-        "another request has founded a cluster, without this backup",
+        "another request has bootstrapped a cluster, without this backup",
       );
     await this.#untilFilled().catch(withUnknownOutcome);
   }
@@ -227,7 +227,11 @@ export class Discovery implements Part {
   /** Waits until the cluster has all its voters. A learner gets a vote only when it has the data, which can take long. */
   async #untilFilled(): Promise<void> {
     const { clock, voters: wanted } = this.#settings;
-    for (let hopefulAt = clock.now(); this.#since(hopefulAt) < FOUND_WITHIN; await this.#pause()) {
+    for (
+      let hopefulAt = clock.now();
+      this.#since(hopefulAt) < BOOTSTRAP_WITHIN;
+      await this.#pause()
+    ) {
       this.#running.signal.throwIfAborted();
       const { configurations, commitIndex, lastApplied, leadership } = this.#state;
       const { voters, votersOutgoing } = configurationAt(configurations, commitIndex).configuration;
@@ -242,7 +246,7 @@ export class Discovery implements Part {
       // This instance can send the state only when it has restored it.
       if (lastApplied === 0 || working.length + 1 >= wanted) hopefulAt = clock.now();
     }
-    const text = `the cluster is founded, but fewer than ${wanted} voters have the data, and it goes on by itself`;
+    const text = `the cluster is bootstrapped, but fewer than ${wanted} voters have the data, and it goes on by itself`;
     throw new RaftError(
       "RAFT_TIMEOUT",
       `${text}: ${this.healing?.waitingFor ?? "see its members"}`,
@@ -250,10 +254,10 @@ export class Discovery implements Part {
   }
 
   /** Returns the members of a new cluster, sorted by name, or rejects with the reason why there must be none. */
-  async #founders(): Promise<readonly Member[]> {
+  async #initialMembers(): Promise<readonly Member[]> {
     const { address, raft, voters } = this.#settings;
     if (this.#state.log.lastIndex > 0) refuseCluster(`${nameOf(raft.id)} at ${address}`);
-    const answers = await this.#ask(FOUNDER_ANSWERS_WITHIN).catch((cause: unknown) => {
+    const answers = await this.#ask(BOOTSTRAP_ANSWERS_WITHIN).catch((cause: unknown) => {
       throw rejection("RAFT_CHANGE_UNSAFE", messageOf(cause), { cause });
     });
     const peers = answers.filter((answer) => typeof answer !== "string");
@@ -277,9 +281,9 @@ export class Discovery implements Part {
     return members.toSorted((a, b) => (nameOf(a.id) < nameOf(b.id) ? -1 : 1));
   }
 
-  /** Takes part in the founding of a cluster with these members. */
+  /** Takes part in the bootstrap of a cluster with these members. */
   #accept(members: readonly Member[]): void {
-    if (!this.#parts.founder.invite(members)) return;
+    if (!this.#parts.bootstrapper.invite(members)) return;
     const at = this.#settings.clock.now();
     for (const member of members)
       if (!this.#found.has(member.id)) this.#found.set(member.id, { ...member, at });
@@ -405,15 +409,15 @@ export class Discovery implements Part {
     if (clusters.length > 1) {
       const text = `${name} leads to the clusters ${clusters.join(" and ")}, so new instances join neither: stop the instances of one of them`;
       logger.error(`RAFT_WRONG_CLUSTER: ${text}`);
-      return this.#parts.founder.explain(text);
+      return this.#parts.bootstrapper.explain(text);
     }
-    if (clusters.length === 1) return this.#parts.founder.explain(this.#whyNotJoined());
+    if (clusters.length === 1) return this.#parts.bootstrapper.explain(this.#whyNotJoined());
     const command =
-      typeof this.#discover === "string" ? `"quorate found ${name}"` : '"quorate found"';
+      typeof this.#discover === "string" ? `"quorate bootstrap ${name}"` : '"quorate bootstrap"';
     // A name server may shuffle its answer, and each new text is logged.
     const problems = answers.filter((answer) => typeof answer === "string").toSorted();
     const text = `no instance that answers has a cluster: if this is the first start, run ${command} once, and if the data was lost, add --backup FILE`;
-    this.#parts.founder.explain([...problems.slice(0, 3), text].join("; "));
+    this.#parts.bootstrapper.explain([...problems.slice(0, 3), text].join("; "));
   }
 
   /** A user who only reads that new instances are joining would wait, or restart the instances that have the last copies of the data. */
@@ -534,6 +538,6 @@ function nameIn(discover: Discover): string {
 }
 
 function refuseCluster(place: string): never {
-  const text = `there is a cluster already, with ${place}. If it has lost its majority, run "quorate backup FILE --without-leader", replace all its instances by empty ones, and run "quorate found" with --backup FILE`;
+  const text = `there is a cluster already, with ${place}. If it has lost its majority, run "quorate backup FILE --without-leader", replace all its instances by empty ones, and run "quorate bootstrap" with --backup FILE`;
   throw rejection("RAFT_INVALID_OPTION", text);
 }

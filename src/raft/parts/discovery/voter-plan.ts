@@ -11,7 +11,7 @@
  * All times are in election timeouts, which are half a second by default.
  */
 
-import { MAX_LISTED_MEMBERS, nameOf } from "../../core/founding.ts";
+import { MAX_LISTED_MEMBERS, nameOf } from "../../core/bootstrap.ts";
 import { majority } from "../../core/quorum.ts";
 import type { Member, MembershipChange, NodeId } from "../../core/types.ts";
 import type { LeavingAdvice } from "../../interfaces/transport.ts";
@@ -214,7 +214,7 @@ function updateAddresses({ moved }: View): PlanStep | undefined {
   return { type: "change", change: { add: [], remove: [] }, why: `${namesOf(moved)} moved` };
 }
 
-/** Demotes the voters that are not needed, as after a founding. Waits until each voter has caught up or counts as sick. */
+/** Demotes the voters that are not needed, as after a bootstrap. Waits until each voter has caught up or counts as sick. */
 function demoteSurplus(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
   const areKnown = voters.every((each) => isHere(each) && (!isBehind(each) || isSick(each)));

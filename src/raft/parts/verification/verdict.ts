@@ -1,6 +1,6 @@
 /** Decides from the checksums of a check which members differ, and puts the result into words. */
 
-import { nameOf } from "../../core/founding.ts";
+import { nameOf } from "../../core/bootstrap.ts";
 import { membersOf } from "../../core/membership.ts";
 import type { Configuration, Member, NodeId } from "../../core/types.ts";
 import type { Checksum, MemberVerdict, Verification } from "../../interfaces/verification.ts";

@@ -17,7 +17,7 @@ import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
 import { verifyVersion } from "../checks.ts";
-import type { FoundingRecord } from "../../core/founding.ts";
+import type { BootstrapRecord } from "../../core/bootstrap.ts";
 import type {
   EntryId,
   HardState,
@@ -58,7 +58,7 @@ export interface SnapshotMark {
 /** The state of the log without its entries. It is all that a member needs at startup in addition to the entries. */
 export interface Checkpoint {
   readonly hardState: HardState;
-  readonly founding: FoundingRecord | undefined;
+  readonly bootstrap: BootstrapRecord | undefined;
   readonly snapshot: SnapshotMark;
   readonly compacted: EntryId;
   readonly lastIndex: LogIndex;
@@ -72,7 +72,7 @@ export interface Checkpoint {
 export interface Change {
   /** Repeats the state at the start of each segment, because earlier segments can be removed. */
   readonly checkpoint?: Checkpoint | undefined;
-  readonly founding?: FoundingRecord | undefined;
+  readonly bootstrap?: BootstrapRecord | undefined;
   /** Removes the entries at this index and above. */
   readonly truncateFrom?: LogIndex | undefined;
   readonly snapshot?: SnapshotMark | undefined;
@@ -217,23 +217,23 @@ type Fields = readonly [
   Change["truncateFrom"],
   Change["compactTo"],
   Change["snapshot"],
-  Change["founding"],
+  Change["bootstrap"],
   Change["checkpoint"],
 ];
 
 function fieldsOf(change: Change): Fields {
-  const { entries, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint } = change;
-  return [sizeOf(entries), hardState, truncateFrom, compactTo, snapshot, founding, checkpoint];
+  const { entries, hardState, truncateFrom, compactTo, snapshot, bootstrap, checkpoint } = change;
+  return [sizeOf(entries), hardState, truncateFrom, compactTo, snapshot, bootstrap, checkpoint];
 }
 
 /** Decodes the changes of a record. Their types are not checked, because the checksum has shown that `encodeRecord` wrote these bytes. */
 function changesIn(fields: Uint8Array, allEntries: Uint8Array): readonly Change[] {
   let end = 0;
   return (decode(fields) as readonly Fields[]).map(
-    ([size, hardState, truncateFrom, compactTo, snapshot, founding, checkpoint]) => {
+    ([size, hardState, truncateFrom, compactTo, snapshot, bootstrap, checkpoint]) => {
       end += size;
       const entries = size === 0 ? undefined : [allEntries.subarray(end - size, end)];
-      return { checkpoint, founding, truncateFrom, snapshot, entries, compactTo, hardState };
+      return { checkpoint, bootstrap, truncateFrom, snapshot, entries, compactTo, hardState };
     },
   );
 }

@@ -3,7 +3,7 @@
  *
  * A damaged last record looks like a write that a crash has interrupted, so it is dropped at startup. The guard shows whether that record
  * had been acknowledged. The guard is saved from time to time, and always before acknowledging the first record of a segment or a record
- * with a new term, vote or founding record. So it is normal for the guard to be behind the log. If the guard is ahead of the log, the log
+ * with a new term, vote or bootstrap record. So it is normal for the guard to be behind the log. If the guard is ahead of the log, the log
  * has lost data.
  *
  * The file has two slots, which are written in turn. If a crash interrupts a write, the other slot still has the previous number. A slot is

@@ -15,7 +15,7 @@ import type {
   Term,
   TermRun,
 } from "../../core/types.ts";
-import type { FoundingRecord } from "../../core/founding.ts";
+import type { BootstrapRecord } from "../../core/bootstrap.ts";
 import { emptySnapshot } from "../../core/log.ts";
 import type { EntryRange } from "../../interfaces/storage.ts";
 import { decodeEntries, EntryHeads } from "../../codec/log-entries.ts";
@@ -37,7 +37,7 @@ export interface EntryPlace {
 
 export class LogState implements Checkpoint {
   hardState: HardState = { currentTerm: 0, votedFor: undefined, commitIndex: 0, promiseMs: 0 };
-  founding: FoundingRecord | undefined;
+  bootstrap: BootstrapRecord | undefined;
   snapshot: SnapshotMark = { meta: emptySnapshot, number: 0, chunks: 0 };
   compacted: EntryId = emptySnapshot.lastIncluded;
   lastIndex: LogIndex = 0;
@@ -47,8 +47,8 @@ export class LogState implements Checkpoint {
 
   /** Returns the fields that a checkpoint stores: all except `places`. */
   get checkpoint(): Checkpoint {
-    const { hardState, founding, snapshot, compacted, lastIndex, runs, configurations } = this;
-    return { hardState, founding, snapshot, compacted, lastIndex, runs, configurations };
+    const { hardState, bootstrap, snapshot, compacted, lastIndex, runs, configurations } = this;
+    return { hardState, bootstrap, snapshot, compacted, lastIndex, runs, configurations };
   }
 
   /** Returns the state for a core. It reads the last entry. */
@@ -68,10 +68,10 @@ export class LogState implements Checkpoint {
   apply(changes: readonly Change[], address: number): void {
     let at = address;
     for (const change of changes) {
-      const { checkpoint, founding, truncateFrom, snapshot, entries, compactTo } = change;
+      const { checkpoint, bootstrap, truncateFrom, snapshot, entries, compactTo } = change;
       // Only the first checkpoint of a start brings anything new. The others repeat the state.
       if (checkpoint !== undefined) Object.assign(this, checkpoint);
-      if (founding !== undefined) this.founding = founding;
+      if (bootstrap !== undefined) this.bootstrap = bootstrap;
       if (truncateFrom !== undefined) this.#truncate(truncateFrom);
       if (snapshot !== undefined) this.#switchTo(snapshot);
       for (const piece of entries ?? []) {

@@ -1,6 +1,6 @@
 /** A storage that keeps the log, the vote and snapshots in files of its own. `docs/reference/data-folder.md` shows these files. */
 
-import type { FoundingRecord } from "../../core/founding.ts";
+import type { BootstrapRecord } from "../../core/bootstrap.ts";
 import type { Entry, Write } from "../../core/types.ts";
 import { RaftError, storageFailure } from "../../errors.ts";
 import {
@@ -113,8 +113,8 @@ export class LogStorage implements Storage {
     this.#usable().snapshots.drop(id);
   }
 
-  async recordFounding(founding: FoundingRecord): Promise<void> {
-    await this.#usable().writer.add({ founding });
+  async recordBootstrap(bootstrap: BootstrapRecord): Promise<void> {
+    await this.#usable().writer.add({ bootstrap });
   }
 
   openScratch(): ScratchFile | undefined {
@@ -168,7 +168,7 @@ export class LogStorage implements Storage {
     await guard.save(writer.number);
     if (this.#meter !== undefined) await this.#meter.start(() => snapshots.sizes);
     const stored = await state.storedState((range) => readEntries(segments, state, range));
-    return { state: stored, storeId, founding: state.founding };
+    return { state: stored, storeId, bootstrap: state.bootstrap };
   }
 
   /** Closes everything, beginning with the last part, and then rejects with the first error. */

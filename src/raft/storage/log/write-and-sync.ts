@@ -105,14 +105,14 @@ export class Writer {
     segments.retire(neededFrom);
     segments.prepare();
 
-    // The guard must show the loss of each segment, and of each term, vote, longer promise and founding record, on which other members rely.
+    // The guard must show the loss of each segment, and of each term, vote, longer promise and bootstrap record, on which other members rely.
     const { currentTerm, votedFor, promiseMs } = state.hardState;
     const isUrgent =
       segment !== former ||
       currentTerm !== checkpoint.hardState.currentTerm ||
       votedFor !== checkpoint.hardState.votedFor ||
       promiseMs > checkpoint.hardState.promiseMs ||
-      changes.some(({ founding }) => founding !== undefined);
+      changes.some(({ bootstrap }) => bootstrap !== undefined);
     if (isUrgent || number - guard.number >= MAX_LAG) await guard.save(number);
   }
 }

@@ -39,7 +39,7 @@ the whole command. Afterwards, the key _backup of the store has the time of the 
 If the majority is lost, save what is left: with --without-leader from members that still run, or with --data from stopped ones.
 The command takes the member with the most recent log, and changes no member. Writes that only lost members had are missing,
 even if they were acknowledged. --data also mends a damaged state, and names the lost records.
-Then check the file, and see "quorate help found".`,
+Then check the file, and see "quorate help bootstrap".`,
     )
     .argument("<FILE>", "file to write, or - for the standard output", fileFrom)
     .option("--force", "replace the file if it exists")

@@ -98,7 +98,7 @@ The exit code is 1 if the queue does not exist, or has no job or dead letter wit
   parent
     .command("resume [QUEUE]")
     .description("start jobs again")
-    .option("--restored", 'instead of QUEUE: lift the pause of "quorate found --jobs pause"')
+    .option("--restored", 'instead of QUEUE: lift the pause of "quorate bootstrap --jobs pause"')
     .action((queue = "", { restored }) => run(queue, (client) => resume(client, queue, restored)));
   addUpkeep(parent, run);
 }

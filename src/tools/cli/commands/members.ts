@@ -316,7 +316,7 @@ async function remarksWithoutLeader(status: RemoteStatus, askAt: Ask): Promise<r
     `No member leads, according to ${id}. A majority must run with its data, and reach each other.`,
     ...(await Promise.all(remarks)),
     "If the data of a majority is lost, first save what is left: quorate backup FILE --without-leader",
-    'Then see "quorate help found".',
+    'Then see "quorate help bootstrap".',
   ];
 }
 

@@ -105,7 +105,7 @@ function describeReserve(voters: number): string {
 function withoutCluster(members: readonly Member[]): Sentence {
   const isAnswered = members.some(({ state }) => state !== "silent");
   return isAnswered
-    ? { type: "warning", title: "No cluster yet", text: "The members have not founded it." }
+    ? { type: "warning", title: "No cluster yet", text: "The members have not bootstrapped it." }
     : {
         type: "bad",
         title: "No member answers",

@@ -20,15 +20,15 @@ import { bytes, watch, Wire } from "../support/outcome.ts";
 
 const LONG_MS = 5000;
 
-test("openraft#2002: a founder with a new disk does not lead after it has received only its own founding", async () => {
+test("openraft#2002: an initial member with a new disk does not lead after it has received only its own bootstrap entry", async () => {
   const wire = new Wire();
   const cluster = await startAlone(["n2", "n3"], {
     policy: wire.policy,
     node: { tuning: { maxAppendBytes: 1 } },
   });
-  const founder = cluster.node("n1");
-  const { index: lastIndex } = await cluster.clock.settle(founder.propose(bytes("a")));
-  await cluster.clock.settle(founder.propose(bytes("b")));
+  const firstMember = cluster.node("n1");
+  const { index: lastIndex } = await cluster.clock.settle(firstMember.propose(bytes("a")));
+  await cluster.clock.settle(firstMember.propose(bytes("b")));
   await change(cluster, { add: membersNamed("n2", "n3") });
 
   cluster.crash("n1");

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import type { Configuration, EntryId, LogIndex, Term } from "../../../../src/raft/core/types.ts";
 import { emptySnapshot } from "../../../../src/raft/core/log.ts";
 import { NodeCall } from "../../../../src/raft/node/call.ts";
-import { foundFrom } from "../../../../src/raft/parts/first-snapshot.ts";
+import { bootstrapFrom } from "../../../../src/raft/parts/first-snapshot.ts";
 import { backupOfStorage, mostRecent, type Survivor } from "../../../../src/raft/node/survivors.ts";
 import { MemoryDisk, memoryStorage } from "../../../../src/raft/storage/memory.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
@@ -175,9 +175,9 @@ async function recoveredFrom(old: Cluster, name: string, seed = 9): Promise<Memo
   });
   const captured = await backupOfStorage(storage, state, "unnamed");
   const disk = new MemoryDisk();
-  const founder = { clusterId: "quorate", name, address: `${name}:1` };
+  const firstMember = { clusterId: "quorate", name, address: `${name}:1` };
   const options = { wallTime: WALL_TIME, random: seededRandom(seed) };
-  await foundFrom(memoryStorage(disk), founder, captured, options);
+  await bootstrapFrom(memoryStorage(disk), firstMember, captured, options);
   await storage.close();
   return disk;
 }
@@ -195,9 +195,9 @@ async function recovered(everyEntries: number) {
 }
 
 /** Creates a cluster, and returns the state of its storage. */
-async function founded(last: EntryId, wallTime: number, seed = 1): Promise<EntryId> {
+async function bootstrapped(last: EntryId, wallTime: number, seed = 1): Promise<EntryId> {
   const disk = new MemoryDisk();
-  const founder = { clusterId: "quorate", name: "n1", address: "n1:1" };
+  const firstMember = { clusterId: "quorate", name: "n1", address: "n1:1" };
   const captured = {
     ...last,
     stateMachine: "unnamed",
@@ -205,7 +205,7 @@ async function founded(last: EntryId, wallTime: number, seed = 1): Promise<Entry
     time: 0,
     chunks: new Journal().snapshot(),
   };
-  await foundFrom(memoryStorage(disk), founder, captured, {
+  await bootstrapFrom(memoryStorage(disk), firstMember, captured, {
     wallTime,
     random: seededRandom(seed),
   });
@@ -346,7 +346,7 @@ describe("a new cluster", () => {
     await cluster.stop();
   });
 
-  test("a member with old data is refused by a cluster that was founded again with blank disks", async () => {
+  test("a member with old data is refused by a cluster that was bootstrapped again with blank disks", async () => {
     const { old } = await recovered(1000);
     const members = ["n1", "n2"].map((id) => ({ id, address: `${id}:1` }));
     for (const { id } of members) await old.boot(id, new MemoryDisk(), { members });
@@ -368,9 +368,9 @@ describe("a new cluster", () => {
     const OLD = { index: 10, term: 3 };
 
     test("if the same data is recovered or restored again, also after other new clusters", async () => {
-      const first = afterUse(await founded(OLD, WALL_TIME));
-      const second = afterUse(await founded(first, WALL_TIME + MINUTE));
-      const third = await founded(OLD, WALL_TIME + 2 * MINUTE);
+      const first = afterUse(await bootstrapped(OLD, WALL_TIME));
+      const second = afterUse(await bootstrapped(first, WALL_TIME + MINUTE));
+      const third = await bootstrapped(OLD, WALL_TIME + 2 * MINUTE);
       expect(first.index).toBeGreaterThan(OLD.index + DISTANCE);
       expect(second.index).toBeGreaterThan(first.index);
       expect(third.index).toBeGreaterThan(second.index);
@@ -378,9 +378,9 @@ describe("a new cluster", () => {
     });
 
     test("if the clock is behind", async () => {
-      const last = afterUse(await founded(OLD, WALL_TIME));
-      const first = await founded(last, WALL_TIME - MINUTE, 1);
-      const second = await founded(last, WALL_TIME - MINUTE, 2);
+      const last = afterUse(await bootstrapped(OLD, WALL_TIME));
+      const first = await bootstrapped(last, WALL_TIME - MINUTE, 1);
+      const second = await bootstrapped(last, WALL_TIME - MINUTE, 2);
       expect(Math.min(first.index, second.index)).toBeGreaterThanOrEqual(last.index + DISTANCE);
       expect(Math.abs(second.index - first.index)).toBeGreaterThan(1_000_000);
     });
@@ -405,7 +405,7 @@ describe("a new cluster", () => {
       })),
     );
     const disk = new MemoryDisk();
-    const founder = { clusterId: "quorate", name: "n1", address: "n1:1" };
+    const firstMember = { clusterId: "quorate", name: "n1", address: "n1:1" };
     const captured = {
       stateMachine: "quorate/kv",
       clusterUid: "u",
@@ -414,7 +414,7 @@ describe("a new cluster", () => {
       time: 0,
       chunks: stateMachine.snapshot(),
     };
-    await foundFrom(memoryStorage(disk), founder, captured, {
+    await bootstrapFrom(memoryStorage(disk), firstMember, captured, {
       wallTime: WALL_TIME,
       random: seededRandom(1),
     });

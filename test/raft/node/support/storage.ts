@@ -11,7 +11,7 @@ export function withMethods(storage: Storage, methods: Partial<Storage>): Storag
     stageChunk: (id, chunk, data) => storage.stageChunk(id, chunk, data),
     readChunk: (id, chunk) => storage.readChunk(id, chunk),
     dropSnapshot: (id) => storage.dropSnapshot(id),
-    recordFounding: (record) => storage.recordFounding(record),
+    recordBootstrap: (record) => storage.recordBootstrap(record),
     close: () => storage.close(),
     ...methods,
   };

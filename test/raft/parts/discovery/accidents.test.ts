@@ -9,7 +9,7 @@ import {
   close,
   cluster,
   commands,
-  founded,
+  bootstrapped,
   kill,
   listed,
   roles,
@@ -51,7 +51,7 @@ async function writeAgain(): Promise<unknown> {
 
 describe("rule 135: the majority stays with the oldest instances", () => {
   test("the rollback of new instances in other zones leaves a majority", async () => {
-    await founded("abc", "xxx", using());
+    await bootstrapped("abc", "xxx", using());
     await start("d", { zone: "y" });
     await start("e", { zone: "z" });
     await pass(15);
@@ -60,7 +60,7 @@ describe("rule 135: the majority stays with the oldest instances", () => {
   });
 
   test("instances in a crash loop get no votes while older ones can take them", async () => {
-    await founded("abcdef", "", using());
+    await bootstrapped("abcdef", "", using());
     await start("gh");
     await pass(4);
     await close((await voters()).slice(1));
@@ -68,7 +68,7 @@ describe("rule 135: the majority stays with the oldest instances", () => {
   });
 
   test("voters that have restarted together give the majority to older learners", async () => {
-    await founded("abcd", "", using());
+    await bootstrapped("abcd", "", using());
     await pass(20);
     const restarted = (await voters()).slice(1);
     for (const id of restarted) kill(id);
@@ -80,7 +80,7 @@ describe("rule 135: the majority stays with the oldest instances", () => {
 });
 
 test("a voter that was replaced during a slow restart does not count as sick afterwards", async () => {
-  await founded("abc", "zxy", using());
+  await bootstrapped("abc", "zxy", using());
   kill("a");
   await pass(13);
   await start("d", { zone: "x" });
@@ -95,7 +95,7 @@ test("a voter that was replaced during a slow restart does not count as sick aft
 
 describe("rule 132: a needed voter waits", () => {
   test("one voter stops at once, and the next one serves until it has a successor", async () => {
-    await founded("abc", "", using());
+    await bootstrapped("abc", "", using());
     expect((await close("c"))[0]).toBeLessThan(1_000);
     terminate("b");
     await pass(30);
@@ -109,7 +109,7 @@ describe("rule 132: a needed voter waits", () => {
   });
 
   test("voters that restart in place at the same time take turns", async () => {
-    await founded("abc", "", using());
+    await bootstrapped("abc", "", using());
     terminate("bc");
     await pass(12);
     expect(running()).toBe("ab");
@@ -121,7 +121,7 @@ describe("rule 132: a needed voter waits", () => {
   test.each([0, 2])(
     "all voters wait for successors that are cut off after %i s",
     async (seconds) => {
-      await founded("abc", "", using());
+      await bootstrapped("abc", "", using());
       if (seconds === 0) separate("abc", "def");
       await start("def");
       await pass(seconds);
@@ -136,7 +136,7 @@ describe("rule 132: a needed voter waits", () => {
   );
 
   test("without a leader, a learner stops, and a voter only when all instances are leaving", async () => {
-    await founded("abcde", "", using());
+    await bootstrapped("abcde", "", using());
     const [[voter = "", ...others], [first = "", second = ""]] = [await voters(), await learners()];
     for (const id of others) kill(id);
     terminate(voter + first);
@@ -148,14 +148,14 @@ describe("rule 132: a needed voter waits", () => {
   });
 
   test("a stale address delays the stop of all instances for three minutes", async () => {
-    await founded("abc", "", using());
+    await bootstrapped("abc", "", using());
     listed.set("z", "z:1");
     for (const ms of await close("abc")) expect(ms).toBeCloseTo(190_000, -4);
     expect(cluster.log.join()).toContain("waits for z:1");
   });
 
   test("the first two voters that have stopped restart the cluster with their disks", async () => {
-    await founded("abc", "", using());
+    await bootstrapped("abc", "", using());
     terminate("ab");
     await pass(20);
     for (const id of running()) kill(id);
@@ -166,7 +166,7 @@ describe("rule 132: a needed voter waits", () => {
 
 describe("rule 136: ephemeral disks", () => {
   test("a learner that stays alone makes backups, acknowledges nothing, and admits new instances", async () => {
-    await founded("abcdef", "", using({ ephemeralDisk: true }));
+    await bootstrapped("abcdef", "", using({ ephemeralDisk: true }));
     const [last = ""] = await learners();
 
     expect(Math.max(...(await close("abcdef".replace(last, ""))))).toBeLessThan(10_000);
@@ -184,7 +184,7 @@ describe("rule 136: ephemeral disks", () => {
   });
 
   test("two of five voters acknowledge nothing, and keep their leader", async () => {
-    await founded("abcde", "", using({ ephemeralDisk: true, voters: 5 }));
+    await bootstrapped("abcde", "", using({ ephemeralDisk: true, voters: 5 }));
     await close("cde");
     const { currentTerm } = (await cluster.leader()).status();
     await pass(3);
@@ -193,7 +193,7 @@ describe("rule 136: ephemeral disks", () => {
   });
 
   test("an instance that stays gets the votes even if it is slow to apply entries", async () => {
-    await founded("abc", "", using({ ephemeralDisk: true }));
+    await bootstrapped("abc", "", using({ ephemeralDisk: true }));
     await start("d", { stateMachine: new Journal({ clock: cluster.clock, applyMs: 30_000 }) });
     await pass(11);
     expect(Math.max(...(await close("abc")))).toBeLessThan(10_000);
@@ -201,14 +201,14 @@ describe("rule 136: ephemeral disks", () => {
   });
 
   test("the last instances wait three minutes for new ones", async () => {
-    await founded("abc", "", using({ ephemeralDisk: true }));
+    await bootstrapped("abc", "", using({ ephemeralDisk: true }));
     for (const ms of await close("abc")) expect(ms).toBeCloseTo(180_000, -4);
   });
 });
 
 async function withDisks(): Promise<Disks> {
   const disks = new Disks();
-  await founded("abcd", "", { ...using(), storage: disks.storage });
+  await bootstrapped("abcd", "", { ...using(), storage: disks.storage });
   return disks;
 }
 
@@ -225,7 +225,7 @@ describe("rule 137: sick voters", () => {
   );
 
   test("a voter whose state machine hangs becomes a learner", async () => {
-    await founded("abcd", "", using());
+    await bootstrapped("abcd", "", using());
     kill("b");
     await start("b", { stateMachine: new Journal({ clock: cluster.clock, applyMs: 15_000 }) });
     await pass(12);
@@ -260,7 +260,7 @@ describe("rule 137: sick voters", () => {
 
 describe("a leader prefers a successor that stays (rule 148)", () => {
   test.each([0, 1])("if the follower %i is leaving", async (at) => {
-    await founded("abc");
+    await bootstrapped("abc");
     const leader = await cluster.leader();
     const followers = ["a", "b", "c"].filter((id) => id !== leader.id);
     void cluster.node(followers[at] ?? "").leave();

@@ -17,8 +17,8 @@ import {
   close,
   cluster,
   commands,
-  found,
-  founded,
+  bootstrap,
+  bootstrapped,
   kill,
   listed,
   prepare,
@@ -36,47 +36,50 @@ const clustersOf = (nodes: readonly JournalNode[]) =>
   new Set(nodes.map((node) => node.status().clusterUid));
 const clusters = () => clustersOf(cluster.running.map(({ node }) => node));
 
-describe("rule 130: founding", () => {
-  test("instances wait for found, and then have one voter in each zone", async () => {
+describe("rule 130: bootstrap", () => {
+  test("instances wait for bootstrap, and then have one voter in each zone", async () => {
     await prepare("abcde", "xxxyz");
     await cluster.clock.advance(20_000);
     expect(clusters()).toEqual(new Set([""]));
-    expect(cluster.node("c").status().waitingFor).toMatch(/"quorate found".* lost.* --backup/);
+    expect(cluster.node("c").status().waitingFor).toMatch(/"quorate bootstrap".* lost.* --backup/);
 
-    await found("d");
+    await bootstrap("d");
     expect(cluster.node("d").status().members).toHaveLength(5);
     await cluster.clock.advance(3_000);
 
     expect(await roles()).toBe("ade+bc");
-    await expect(found("b")).rejects.toThrow("there is a cluster already");
+    await expect(bootstrap("b")).rejects.toThrow("there is a cluster already");
   });
 
   test.each([
     ["10.0.0.N:1", "[fd00::N]:1"],
     ["[fd00::N]:1", "10.0.0.N:1"],
-  ])("found needs all addresses like %s, but none of the other family", async (used, unused) => {
-    await prepare("");
-    for (const id of "1234") {
-      await start(id, { address: used.replace("N", id) });
-      listed.set(`unused ${id}`, unused.replace("N", id));
-    }
-    cluster.crash("4");
-    await expect(found("1")).rejects.toThrow(`${used.replace("N", "4")} does not answer`);
+  ])(
+    "bootstrap needs all addresses like %s, but none of the other family",
+    async (used, unused) => {
+      await prepare("");
+      for (const id of "1234") {
+        await start(id, { address: used.replace("N", id) });
+        listed.set(`unused ${id}`, unused.replace("N", id));
+      }
+      cluster.crash("4");
+      await expect(bootstrap("1")).rejects.toThrow(`${used.replace("N", "4")} does not answer`);
 
-    listed.delete("4");
-    await found("1");
+      listed.delete("4");
+      await bootstrap("1");
 
-    expect(await roles()).toBe("123+");
-  });
+      expect(await roles()).toBe("123+");
+    },
+  );
 
-  test("found changes nothing if an address is silent, or if there are too few instances", async () => {
+  test("bootstrap changes nothing if an address is silent, or if there are too few instances", async () => {
     await prepare("abc");
     cluster.crash("c");
-    await expect(found()).rejects.toThrow(
+    await expect(bootstrap()).rejects.toThrow(
       /c:1 does not answer.*may have a cluster.*remove its address/,
     );
     listed.delete("c");
-    await expect(found()).rejects.toMatchObject({
+    await expect(bootstrap()).rejects.toMatchObject({
       code: "RAFT_CHANGE_UNSAFE",
       outcome: "rejected",
     });
@@ -96,10 +99,12 @@ describe("rule 130: founding", () => {
       await start(id, { transport });
     }
 
-    await expect(found()).rejects.toMatchObject({
+    await expect(bootstrap()).rejects.toMatchObject({
       code: "RAFT_TIMEOUT",
       outcome: "unknown",
-      message: expect.stringContaining("the cluster is founded, but has no working leader yet"),
+      message: expect.stringContaining(
+        "the cluster is bootstrapped, but has no working leader yet",
+      ),
     });
 
     isLosing = false;
@@ -117,7 +122,7 @@ describe("rule 130: founding", () => {
     addresses.reverse();
     await cluster.clock.advance(5_000);
 
-    expect(reason).toMatch(/^b:1 does not answer.*c:1 does not answer.*quorate found/);
+    expect(reason).toMatch(/^b:1 does not answer.*c:1 does not answer.*quorate bootstrap/);
     expect(cluster.node("a").status().waitingFor).toBe(reason);
   });
 
@@ -157,12 +162,12 @@ describe("rule 130: founding", () => {
     const { waitingFor = "" } = cluster.node("a").status();
 
     expect(waitingFor).toContain("ann:password");
-    expect(publicText(waitingFor)).toMatch(/see its log.*quorate found/);
+    expect(publicText(waitingFor)).toMatch(/see its log.*quorate bootstrap/);
     expect(publicText(waitingFor)).not.toContain("password");
   });
 
   test("a new instance says that the cluster has no leader, and that the others must keep running", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     kill("b");
     kill("c");
     await cluster.clock.advance(2_000);
@@ -178,7 +183,7 @@ describe("rule 130: founding", () => {
   });
 
   test("an instance that waits long for its data raises no alarm if the leader pauses briefly", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     const transport = cluster.network.transport("d:1");
     const send = transport.send.bind(transport);
     transport.send = (message) => {
@@ -199,22 +204,22 @@ describe("rule 130: founding", () => {
     await start("ab", { discover: ["a:1", "b:1", "c:1"] });
     await start("de", { discover: ["c:1", "d:1", "e:1"] });
     await cluster.clock.settle(
-      Promise.allSettled(["a", "e"].map((id) => cluster.node(id).found())),
+      Promise.allSettled(["a", "e"].map((id) => cluster.node(id).bootstrap())),
     );
     await cluster.clock.advance(20_000);
     expect([...clusters()].filter((uid) => uid !== "")).toHaveLength(1);
   });
 
   test.each(["b", "c"])(
-    "found can be repeated if %s is replaced after the others have agreed",
+    "bootstrap can be repeated if %s is replaced after the others have agreed",
     async (lost) => {
       await prepare("");
       const agreed = new Set<string>();
       reset({
         storage: (storage, id) => {
-          const record = storage.recordFounding.bind(storage);
-          storage.recordFounding = async (founding) => {
-            await record(founding);
+          const record = storage.recordBootstrap.bind(storage);
+          storage.recordBootstrap = async (bootstrap) => {
+            await record(bootstrap);
             if (agreed.add(id).size === 3 && listed.has(lost))
               separate(lost, "bcd".replace(lost, ""));
           };
@@ -224,7 +229,7 @@ describe("rule 130: founding", () => {
       await start("bcd");
       const first = cluster
         .node("d")
-        .found()
+        .bootstrap()
         .catch(() => undefined);
       await cluster.clock.until(() => agreed.size === 3);
       kill(lost);
@@ -232,7 +237,7 @@ describe("rule 130: founding", () => {
       await cluster.clock.advance(3_000);
       await start("a");
 
-      await found("d").catch(() => undefined);
+      await bootstrap("d").catch(() => undefined);
       await cluster.clock.advance(20_000);
 
       expect(await voters()).toBe("abcd".replace(lost, ""));
@@ -240,9 +245,9 @@ describe("rule 130: founding", () => {
   );
 
   test("an empty instance joins neither of two clusters", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     await start("def", { discover: ["d:1", "e:1", "f:1"] });
-    await found("d");
+    await bootstrap("d");
     await start("g");
     await cluster.clock.advance(40_000);
     expect(cluster.node("g").status()).toMatchObject({
@@ -252,9 +257,10 @@ describe("rule 130: founding", () => {
   });
 });
 
-const restore = (id: string, backup: FirstState | undefined) => cluster.node(id).found({ backup });
+const restore = (id: string, backup: FirstState | undefined) =>
+  cluster.node(id).bootstrap({ backup });
 const sizes = async () => (await commands()).map((command) => command?.length);
-const founders = () => [...clusters()].filter((uid) => uid !== "");
+const clusterUids = () => [...clusters()].filter((uid) => uid !== "");
 const hasCluster = (id: string) => cluster.node(id).status().clusterUid !== "";
 
 const outcome = (call: Promise<void>) =>
@@ -263,8 +269,8 @@ const outcome = (call: Promise<void>) =>
     () => 0,
   );
 
-/** Lets b found a cluster, and returns when `isWanted` has refused a message of it for each of the others. */
-async function foundInPart(backup: FirstState, isWanted: (message: PeerMessage) => boolean) {
+/** Lets b bootstrap a cluster, and returns when `isWanted` has refused a message of it for each of the others. */
+async function bootstrapInPart(backup: FirstState, isWanted: (message: PeerMessage) => boolean) {
   await start("acd");
   const transport = cluster.network.transport("b:1");
   const [send, refused] = [transport.send.bind(transport), new Set<string>()];
@@ -298,8 +304,8 @@ async function operator() {
   return { link, client: MemberClient.connect("b:1", { link, clock, timeoutMs: 2_000 }) };
 }
 
-describe("rule 133: founding from a backup", () => {
-  /** The instance c stores a founding record only when this has resolved. */
+describe("rule 133: bootstrap from a backup", () => {
+  /** The instance c stores a bootstrap record only when this has resolved. */
   let slowRecord: Promise<void> | undefined;
 
   /** All instances except b store the last chunk of a snapshot only when this has resolved. */
@@ -319,10 +325,10 @@ describe("rule 133: founding from a backup", () => {
         await new Promise<void>((done) => cluster.clock.setTimer(chunkReadMs, done));
       return await read(snapshot, chunk);
     };
-    const record = storage.recordFounding.bind(storage);
-    storage.recordFounding = async (founding) => {
+    const record = storage.recordBootstrap.bind(storage);
+    storage.recordBootstrap = async (bootstrap) => {
       if (id === "c") await slowRecord;
-      await record(founding);
+      await record(bootstrap);
     };
     return storage;
   }
@@ -333,7 +339,7 @@ describe("rule 133: founding from a backup", () => {
     receivers.clear();
     reset({ storage: withSlowDisk });
     await start("xyz");
-    await found("x");
+    await bootstrap("x");
     await write("first");
     const large = "x".repeat(300_000);
     await write(large);
@@ -349,7 +355,7 @@ describe("rule 133: founding from a backup", () => {
     return { ...captured, chunks };
   }
 
-  test("any instance founds the cluster, and the call resolves when three voters have the data", async () => {
+  test("any instance bootstraps the cluster, and the call resolves when three voters have the data", async () => {
     const backup = await backupOfLost();
     await start("abcd");
 
@@ -374,11 +380,11 @@ describe("rule 133: founding from a backup", () => {
     chunkReadMs = 20_000;
     await start("abc");
 
-    const founding = restore("a", backup);
+    const bootstrapping = restore("a", backup);
     await cluster.clock.advance(45_000);
     const { progress } = cluster.node("a").status();
     chunkReadMs = 0;
-    await cluster.clock.settle(founding);
+    await cluster.clock.settle(bootstrapping);
 
     expect(progress).toMatch(/^restores a snapshot: 262 kB of 393 kB, about 2\d s left$/);
     expect(cluster.log.join()).toContain("restores a snapshot: 131 kB of 393 kB, about 40 s left");
@@ -404,7 +410,7 @@ describe("rule 133: founding from a backup", () => {
       code: "RAFT_INVALID_OPTION",
     });
     await cluster.clock.advance(10_000);
-    expect(founders()).toEqual([]);
+    expect(clusterUids()).toEqual([]);
     await start("x");
     await expect(attempt({})).rejects.toThrow("there is a cluster already, with x");
     kill("x");
@@ -430,16 +436,16 @@ describe("rule 133: founding from a backup", () => {
       const [won, otherWon] = await cluster.clock.settle(Promise.all([one, other]));
       await cluster.clock.advance(5_000);
 
-      expect(founders().length).toBeLessThanOrEqual(1);
+      expect(clusterUids().length).toBeLessThanOrEqual(1);
       const restored = won + (isPlain ? 0 : otherWon);
       expect(restored).toBeLessThanOrEqual(1);
-      const isRepeated = founders().length === 0;
+      const isRepeated = clusterUids().length === 0;
       if (isRepeated) await cluster.clock.settle(restore("d", backup));
       expect(await sizes()).toEqual(restored === 1 || isRepeated ? [5, 300_000] : []);
     },
   );
 
-  test("a request that times out does not found an empty cluster afterwards", async () => {
+  test("a request that times out does not bootstrap an empty cluster afterwards", async () => {
     const backup = await backupOfLost();
     await start("abc");
     let resume: (() => void) | undefined;
@@ -449,10 +455,10 @@ describe("rule 133: founding from a backup", () => {
     resume?.();
     await cluster.clock.advance(10_000);
 
-    expect(founders()).toEqual([]);
+    expect(clusterUids()).toEqual([]);
   });
 
-  test("an instance that is cut off with the backup accepts no write, and the others found again", async () => {
+  test("an instance that is cut off with the backup accepts no write, and the others bootstrap again", async () => {
     const backup = await backupOfLost();
     await start("abcd");
     const first = restore("b", backup).catch((error: unknown) => error);
@@ -473,10 +479,10 @@ describe("rule 133: founding from a backup", () => {
   });
 
   test.each([true, false])(
-    "instances that have received a part of a lost cluster found another one, with a backup: %s",
+    "instances that have received a part of a lost cluster bootstrap another one, with a backup: %s",
     async (hasBackup) => {
       const backup = await backupOfLost();
-      await foundInPart(backup, isEarly);
+      await bootstrapInPart(backup, isEarly);
       kill("b");
 
       await cluster.clock.settle(restore("d", hasBackup ? backup : undefined));
@@ -486,25 +492,28 @@ describe("rule 133: founding from a backup", () => {
     },
   );
 
-  test("instances found no cluster while they store the last part of a lost one", async () => {
+  test("instances bootstrap no cluster while they store the last part of a lost one", async () => {
     const backup = await backupOfLost();
     let resume: (() => void) | undefined;
     slowChunk = new Promise((resolve) => (resume = resolve));
     await start("abcd");
     restore("b", backup).catch(() => undefined);
     await cluster.clock.until(() => receivers.size === 3);
-    const lost = founders();
+    const lost = clusterUids();
     kill("b");
 
-    await expect(found("d")).rejects.toThrow("d is receiving the data of b");
+    await expect(bootstrap("d")).rejects.toThrow("d is receiving the data of b");
     resume?.();
     await cluster.clock.advance(5_000);
 
-    expect([founders(), ...["a", "c", "d"].map(hasCluster)]).toEqual([lost, true, true, true]);
+    expect([clusterUids(), ...["a", "c", "d"].map(hasCluster)]).toEqual([lost, true, true, true]);
   });
 
-  test("the founding goes on if the first entries for the other instances are lost", async () => {
-    const heal = await foundInPart(await backupOfLost(), ({ type }) => type !== "AppendEntries");
+  test("the bootstrap goes on if the first entries for the other instances are lost", async () => {
+    const heal = await bootstrapInPart(
+      await backupOfLost(),
+      ({ type }) => type !== "AppendEntries",
+    );
     heal();
     await cluster.clock.advance(10_000);
     expect(await voters()).toHaveLength(3);
@@ -532,29 +541,31 @@ describe("rule 133: founding from a backup", () => {
       yield* backup.chunks;
       await new Promise<void>((done) => void cluster.clock.setTimer(5_000, done));
     }
-    const members = cluster.clock.settle(client.found({ backup: { ...backup, chunks: slow() } }));
+    const members = cluster.clock.settle(
+      client.bootstrap({ backup: { ...backup, chunks: slow() } }),
+    );
     expect((await members).map(({ learner }) => learner)).toEqual([false, false, false]);
   });
 
   test.each(["RAFT_CONNECTION_LOST", "RAFT_TIMEOUT"])(
-    "a client that loses its instance says that the founding may go on: %s",
+    "a client that loses its instance says that the bootstrap may go on: %s",
     async (code) => {
       const backup = await backupOfLost();
       const { client, link } = await operator();
-      const founding = client.found({ backup }).catch((error: unknown) => error);
+      const bootstrapping = client.bootstrap({ backup }).catch((error: unknown) => error);
       await cluster.clock.until(() => hasCluster("b"));
       await cluster.clock.advance(100);
 
       if (code === "RAFT_TIMEOUT") link.isDeaf = true;
       else cluster.network.cut("operator", "b");
 
-      const message = expect.stringContaining("the founding may go on");
-      const error = await cluster.clock.settle(founding, 5_000);
+      const message = expect.stringContaining("the bootstrap may go on");
+      const error = await cluster.clock.settle(bootstrapping, 5_000);
       expect(error).toMatchObject({ code, message, outcome: "unknown" });
     },
   );
 
-  test("the founding goes on if the instance restarts with the backup on its disk", async () => {
+  test("the bootstrap goes on if the instance restarts with the backup on its disk", async () => {
     const backup = await backupOfLost();
     await start("abc");
     restore("b", backup).catch(() => undefined);
@@ -566,7 +577,7 @@ describe("rule 133: founding from a backup", () => {
   });
 });
 
-test("found waits for instances that are slow to answer", async () => {
+test("bootstrap waits for instances that are slow to answer", async () => {
   await prepare("bc");
   const transport = cluster.network.transport("a:1");
   const identify = transport.identify.bind(transport);
@@ -577,12 +588,12 @@ test("found waits for instances that are slow to answer", async () => {
   };
   await start("a", { transport });
 
-  await found("a");
+  await bootstrap("a");
   expect(await roles()).toBe("abc+");
 });
 
 test("an instance that has joined ignores another cluster on a connection from before", async () => {
-  await founded("abc");
+  await bootstrapped("abc");
   const transport = cluster.network.transport("d:1");
   const started = vi.spyOn(transport, "start");
   await start("d", { transport });
@@ -602,7 +613,7 @@ test("an instance that has joined ignores another cluster on a connection from b
   expect(await commands()).toEqual(["first", "second"]);
 });
 
-test("an instance ignores another cluster from the moment at which it founds its own", async () => {
+test("an instance ignores another cluster from the moment at which it bootstraps its own", async () => {
   await prepare("ab");
   const transport = cluster.network.transport("c:1");
   const started = vi.spyOn(transport, "start");
@@ -616,18 +627,18 @@ test("an instance ignores another cluster from the moment at which it founds its
   const foreign = { from, to: own.nodeId, term, leaderCommit: 0, prevLog, entries };
   handler.onMessage = (message) => {
     receive(message);
-    if (message.type === "Founding" && message.state.clusterUid !== "")
+    if (message.type === "Bootstrap" && message.state.clusterUid !== "")
       receive({ type: "AppendEntries", ...foreign });
   };
 
-  await found("a");
+  await bootstrap("a");
 
   expect(cluster.node("c").status().currentTerm).toBeLessThan(term);
 });
 
 describe("rule 131: healing", () => {
   test("a killed leader is replaced within 15 s, and is not removed for good", async () => {
-    await founded("abcd");
+    await bootstrapped("abcd");
     const leader = await cluster.leader();
     kill(leader.id);
     await cluster.clock.advance(15_000);
@@ -644,7 +655,7 @@ describe("rule 131: healing", () => {
   });
 
   test("a dead voter keeps its place until a new instance takes over", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     kill("c");
     await cluster.clock.advance(100_000);
     expect(await roles()).toBe("abc+");
@@ -658,7 +669,7 @@ describe("rule 131: healing", () => {
   });
 
   test("pauses of four seconds and an empty answer of the name server change nothing", async () => {
-    await founded("abcd");
+    await bootstrapped("abcd");
     const [before, [, second = ""]] = [await roles(), await voters()];
     listed.clear();
     for (let pauses = 0; pauses < 3; pauses += 1) {
@@ -671,7 +682,7 @@ describe("rule 131: healing", () => {
   });
 
   test("only the side with a majority of the voters heals", async () => {
-    await founded("abcdef");
+    await bootstrapped("abcdef");
     const [[cutOff = "", ...others], learners] = [await voters(), (await roles()).slice(4)];
     separate(cutOff + learners.slice(1), others.join("") + learners[0]);
     await cluster.clock.advance(15_000);
@@ -681,7 +692,7 @@ describe("rule 131: healing", () => {
   });
 
   test("members find each other after all addresses have changed", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     for (const id of "abc") kill(id);
     for (const id of "abc") await start(id, { address: `${id}:2` });
     await write("second");
@@ -690,7 +701,7 @@ describe("rule 131: healing", () => {
 
   // Seen with Kubernetes 1.34.3: a restarted pod has a new address, and CoreDNS keeps its answers for 30 seconds.
   test("followers that have moved elect a leader at once, although the name server lags", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     const { id: leader } = (await cluster.leader()).status();
     for (const id of "abc".replace(leader, "")) {
       kill(id);
@@ -708,7 +719,7 @@ describe("rule 131: healing", () => {
   });
 
   test("the log gets each new address of a member that moves again and again", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     const { id: leader } = (await cluster.leader()).status();
     const [moving = "", other = ""] = "abc".replace(leader, "");
     separate(moving, other);
@@ -728,7 +739,7 @@ describe("rule 131: healing", () => {
   });
 
   test("an operator's retry is still recognized after a member has moved", async () => {
-    await founded("abcde");
+    await bootstrapped("abcde");
     const [moving = "", removed = ""] = (await roles()).slice(4);
     const leader = await cluster.leader();
     const remove = (repeated: boolean) =>
@@ -743,7 +754,7 @@ describe("rule 131: healing", () => {
   });
 
   test("a new disk under an old name takes the place of the old disk", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     kill("c");
     await start("c", {}, new MemoryDisk());
     await cluster.clock.advance(13_000);
@@ -751,7 +762,7 @@ describe("rule 131: healing", () => {
   });
 
   test("a silent learner is dropped after a minute", async () => {
-    await founded("abcd");
+    await bootstrapped("abcd");
     kill((await roles()).slice(4));
     await cluster.clock.advance(62_000);
     expect(await roles()).toMatch(/^...\+$/);
@@ -760,7 +771,7 @@ describe("rule 131: healing", () => {
 
 describe("rule 132: leaving", () => {
   test("ten deployments replace all instances at once, and the configuration does not grow", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     let old = "abc";
     for (const ids of ["def", "ghi", "jkl", "mno", "pqr", "stu", "vwx", "ABC", "DEF", "GHI"]) {
       await start(ids);
@@ -775,7 +786,7 @@ describe("rule 132: leaving", () => {
   });
 
   test("a new instance repeats a lost report before a voter stops without it", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     const transport = cluster.network.transport("d:1");
     const send = vi.spyOn(transport, "send").mockImplementation(() => undefined);
     await start("d", { transport });
@@ -786,7 +797,7 @@ describe("rule 132: leaving", () => {
   });
 
   test("voters that leave together outlast some seconds without a leader, as on a machine that is busy with their successors", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     await cluster.clock.advance(10_000);
     await start("def");
     separate("a", "bcdef");
@@ -799,7 +810,7 @@ describe("rule 132: leaving", () => {
   });
 
   test("a voter that has just restarted waits for a leader, and then hands over its vote", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     await start("d");
     await cluster.clock.advance(3_000);
     for (const id of "abc") kill(id);
@@ -819,7 +830,7 @@ describe("rule 132: leaving", () => {
   });
 
   test("a voter waits only ten seconds for a successor that has the log, but applies it slowly", async () => {
-    await founded("abc");
+    await bootstrapped("abc");
     await start("d", { stateMachine: new Journal({ clock: cluster.clock, applyMs: 40_000 }) });
     await cluster.clock.advance(1_000);
     expect((await close("c"))[0]).toBeCloseTo(10_000, -3);
@@ -828,7 +839,7 @@ describe("rule 132: leaving", () => {
   });
 
   test("all instances stop within 15 s, and work again with their disks", async () => {
-    await founded("abcde");
+    await bootstrapped("abcde");
     expect(Math.max(...(await close("abcde")))).toBeLessThan(15_000);
     await start("abcde");
     await write("second");

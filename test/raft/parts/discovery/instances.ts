@@ -31,14 +31,19 @@ export async function prepare(ids: string, zones = "", options?: ClusterOptions)
   for (const [at, id] of ids.split("").entries()) await start(id, { zone: zones[at] });
 }
 
-export async function founded(ids: string, zones = "", options?: ClusterOptions): Promise<void> {
+export async function bootstrapped(
+  ids: string,
+  zones = "",
+  options?: ClusterOptions,
+): Promise<void> {
   await prepare(ids, zones, options);
-  await found(ids[0]);
+  await bootstrap(ids[0]);
   await write("first");
   await cluster.clock.advance(5_000);
 }
 
-export const found = (id = "a"): Promise<void> => cluster.clock.settle(cluster.node(id).found());
+export const bootstrap = (id = "a"): Promise<void> =>
+  cluster.clock.settle(cluster.node(id).bootstrap());
 
 export async function write(command: string): Promise<void> {
   await cluster.clock.settle((await cluster.leader()).propose(Buffer.from(command)));

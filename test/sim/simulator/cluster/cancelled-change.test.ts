@@ -12,7 +12,7 @@ import type { Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 
 const schedule: Schedule = {
   ...generate(100, { profile: "calm", nodes: 4, durationMs: 8000 }),
-  founders: 3,
+  initialMembers: 3,
   raft: { electionTimeoutMs: 200, heartbeatIntervalMs: 50 },
   operations: [],
   faults: [

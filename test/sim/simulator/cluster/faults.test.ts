@@ -196,7 +196,7 @@ describe("replaced disks", () => {
     const sent = later.flatMap((event) =>
       event.type === "send" && event.node === 0 ? event.message : [],
     );
-    expect(new Set(sent)).toEqual(new Set(["Founding"]));
+    expect(new Set(sent)).toEqual(new Set(["Bootstrap"]));
     expect(later.some((event) => event.type === "commit")).toBe(true);
     const core = later.flatMap((event) => (event.type === "phase" ? event.core : []));
     expect(core.length).toBeGreaterThanOrEqual(3);
@@ -214,15 +214,15 @@ describe("replaced disks", () => {
 const startLate = (target: number, downMs: number): Fault =>
   at(0, { type: "crash", target, downMs }, target);
 
-describe("foundings", () => {
-  test("the cluster is founded when the last member starts for the first time", async () => {
+describe("bootstraps", () => {
+  test("the cluster is bootstrapped when the last member starts for the first time", async () => {
     const events = await eventsOf({ ...MANY, faults: [startLate(3, 1500)] });
     const first = events.find(({ type }) => type === "commit");
     expect(first?.timeUs).toBeGreaterThan(1_500_000);
     expect(first?.timeUs).toBeLessThan(3_000_000);
   });
 
-  test("a member that has founded a cluster alone goes on, and the others wait", async () => {
+  test("a member that has bootstrapped a cluster alone goes on, and the others wait", async () => {
     const alone: Action = { type: "short-list", target: 0, count: 1, forMs: 1000 };
     const events = await eventsOf({ ...MANY, faults: [at(0, alone), startLate(1, 500)] });
     const nodes = events.flatMap((event) => (event.type === "commit" ? event.node : []));
@@ -230,14 +230,14 @@ describe("foundings", () => {
     expect(events.filter(({ type }) => type === "phase").at(-1)).toMatchObject({ core: [0] });
   });
 
-  test("members with different lists found no cluster until their lists are the same", async () => {
+  test("members with different lists bootstrap no cluster until their lists are the same", async () => {
     const shorter: Action = { type: "short-list", target: 1, count: 3, forMs: 1500 };
     const events = await eventsOf({ ...MANY, faults: [at(0, shorter)] });
     const first = events.find(({ type }) => type === "commit");
     expect(first?.timeUs).toBeGreaterThan(1_500_000);
   });
 
-  test("a disk that is replaced during the founding takes part with its new id", async () => {
+  test("a disk that is replaced during the bootstrap takes part with its new id", async () => {
     for (const atMs of [1, 5, 20]) {
       const events = await eventsOf({ ...MANY, faults: [replaced(atMs, 2)] });
       expect(events.some(({ type }) => type === "commit")).toBe(true);

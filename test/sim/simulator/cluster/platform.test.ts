@@ -14,7 +14,7 @@ const at = (atMs: number, action: PlatformAction): Fault => ({
 });
 
 const FAULTS: readonly Fault[] = [
-  at(100, { type: "found", target: 0 }),
+  at(100, { type: "bootstrap", target: 0 }),
   at(1000, { type: "launch", count: 2 }),
   at(3000, { type: "close", target: "leader", count: 1 }),
   {
@@ -35,7 +35,7 @@ test("the profile platform generates each action of a platform", () => {
   expect(drawn).toEqual(expect.arrayContaining(FAULTS.map(({ action }) => action.type)));
 });
 
-test("a platform replaces all founders, and the cluster heals @slow", async () => {
+test("a platform replaces all initial members, and the cluster heals @slow", async () => {
   const schedule = generate(1, { profile: "platform", durationMs: 12_000 });
   const platform = {
     voters: 3,

@@ -12,7 +12,7 @@ import { Rng } from "../../../../sim/simulator/util/random.ts";
 const CALM: Schedule = {
   ...generate(1, { profile: "calm", nodes: 5, durationMs: 4000, operationsPerSecond: 20 }),
   profile: "raft",
-  founders: 3,
+  initialMembers: 3,
   raft: { electionTimeoutMs: 200, heartbeatIntervalMs: 50 },
   snapshot: { everyEntries: 12, keepEntries: 0 },
 };
@@ -52,7 +52,12 @@ test.each<[string, When, Action]>([
 });
 
 test("the pattern of a stale configuration makes a member install a snapshot that ends before it", async () => {
-  const context = { ...CALM, profile: "members", founders: 3, hasLongSnapshots: false } as const;
+  const context = {
+    ...CALM,
+    profile: "members",
+    initialMembers: 3,
+    hasLongSnapshots: false,
+  } as const;
   let dropped = 0;
   for (let seed = 1; seed <= 8; seed += 1) {
     const drafts = withStaleConfiguration(new Rng(seed, "test"), context, []);

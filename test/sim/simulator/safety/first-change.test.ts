@@ -15,7 +15,7 @@ test("a change may be requested before the first configuration is committed @slo
     const faults: readonly Fault[] = [{ id: 0, when: { type: "at", atMs }, action }];
     const schedule: Schedule = {
       ...calm,
-      founders: 4,
+      initialMembers: 4,
       network,
       liveness: false,
       operations: [],

@@ -8,7 +8,7 @@ import type {
   AppendEntriesSuccess,
   PreVote,
 } from "../../../../src/raft/core/message.ts";
-import type { FoundingState } from "../../../../src/raft/core/founding.ts";
+import type { BootstrapState } from "../../../../src/raft/core/bootstrap.ts";
 import { append as appendTo } from "../../../../src/raft/core/log.ts";
 import { defaultRaftOptions } from "../../../../src/raft/core/options.ts";
 import { newProgress } from "../../../../src/raft/core/progress.ts";
@@ -271,12 +271,12 @@ describe("checks of messages", () => {
     expect(properties()).toEqual(["only-voters-vote"]);
   });
 
-  test("sending a founding record or a cluster that is not on the disk violates store-before-send", () => {
+  test("sending a bootstrap record or a cluster that is not on the disk violates store-before-send", () => {
     const checks = new MessageChecks(ghost);
     const record = { clusterUid: "y", attempt: 1, members: [member(1)] };
-    const send = (state: Partial<FoundingState>): void =>
+    const send = (state: Partial<BootstrapState>): void =>
       checks.onSend({
-        type: "Founding",
+        type: "Bootstrap",
         from: "n1",
         to: "n2",
         state: { id: "n1", names: ["n1"], record: undefined, clusterUid: "", ...state },
@@ -287,7 +287,7 @@ describe("checks of messages", () => {
     send({ clusterUid: "y" });
     send({ record });
     expect(properties()).toEqual(["store-before-send", "store-before-send"]);
-    durableStates[0]?.apply([{ founding: record }]);
+    durableStates[0]?.apply([{ bootstrap: record }]);
     send({ record });
     expect(properties()).toHaveLength(2);
   });
@@ -681,14 +681,14 @@ describe("checks of the state of a node", () => {
 
   test("the request for the first change can follow an uncommitted configuration, but a second request violates valid-configuration", () => {
     const state = openState();
-    const founded = configuration([1, 2, 3]);
+    const bootstrapped = configuration([1, 2, 3]);
     const change = { add: [], remove: ["n3"], state: "pending" } as const;
     const request = (index: number): void => {
-      const entry = changeTo(index, 1, { ...founded, change });
+      const entry = changeTo(index, 1, { ...bootstrapped, change });
       checkConfigurationChange(ghost, viewOf(0), state, allOfTerm(1, index), entry);
       ghost.seen(entry, 1);
     };
-    ghost.seen(changeTo(1, 1, founded), 0);
+    ghost.seen(changeTo(1, 1, bootstrapped), 0);
     request(2);
     expect(properties()).toEqual([]);
     request(3);

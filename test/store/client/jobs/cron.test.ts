@@ -204,7 +204,7 @@ test("cron throws at once if an argument is invalid or the name is in use", asyn
   expect(service.runs).toEqual(["00:02 #1"]);
 });
 
-test("cron and work wait while no member answers and while the cluster is not founded, and warn once", async () => {
+test("cron and work wait while no member answers and while the cluster is not bootstrapped, and warn once", async () => {
   const cluster: Cluster = Cluster.prepare({
     node: () => kvStore({ clock: cluster.clock }) as unknown as JournalOptions,
   });

@@ -303,7 +303,7 @@ test("calls without a time limit reject if the client is closed, and all but wor
   expect(await world.stop()).toBe(0);
 });
 
-test("calls without a time limit wait if a member answers, although the cluster is not founded yet @slow", async () => {
+test("calls without a time limit wait if a member answers, although the cluster is not bootstrapped yet @slow", async () => {
   const cluster: Cluster = Cluster.prepare({
     node: () => kvStore({ clock: cluster.clock }) as unknown as JournalOptions,
   });

@@ -386,7 +386,17 @@ test("a backup from before a table was dropped and another one was added starts"
   await first.table(old, "a").put("1", 1);
   await first.backup((stream) => writeFile(backup, stream));
   const address = `127.0.0.1:${await freePorts()}`;
-  await quorate("found", "--backup", backup, "--id", "n1", "--address", address, "--data", data);
+  await quorate(
+    "bootstrap",
+    "--backup",
+    backup,
+    "--id",
+    "n1",
+    "--address",
+    address,
+    "--data",
+    data,
+  );
 
   const db = await embed({ id: "n1", peers: `n1=${address}`, data, machines: [next] });
   await db.waitForRelease();

@@ -286,7 +286,9 @@ test("after a backup is restored, recovery leaves a change of the old cluster pr
 
   const address = `127.0.0.1:${await freePorts()}`;
   const member = ["--id", "n1", "--data", join(folder, "n1")];
-  expect(await quorate("found", "--backup", file, ...member, "--address", address)).toMatchObject({
+  expect(
+    await quorate("bootstrap", "--backup", file, ...member, "--address", address),
+  ).toMatchObject({
     code: 0,
   });
   await startMember("node", ...member, "--peers", `n1=${address}`, ...TIMING).shows(

@@ -225,7 +225,7 @@ test("the new build restores a backup of the old one, and raises its format vers
 
   const place = ["--id", "n1", "--address", address, "--data", data];
   expect(
-    await deployment.quorate("new", "found", "--jobs=run", "--backup", file, ...place),
+    await deployment.quorate("new", "bootstrap", "--jobs=run", "--backup", file, ...place),
   ).toMatchObject({ code: 0 });
   void deployment.start("n1", "new", ["n1"]);
 

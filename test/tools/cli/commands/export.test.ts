@@ -430,7 +430,7 @@ test("a backup goes through pipes, and can be checked", async () => {
   );
 
   const member = ["--id", "n1", "--address", `127.0.0.1:${port}`, "--data", join(folder, "n1")];
-  expect(await piped(backup, "found", "--backup", "-", ...member)).toMatchObject({ code: 0 });
+  expect(await piped(backup, "bootstrap", "--backup", "-", ...member)).toMatchObject({ code: 0 });
   const restored = await startStore(folder, port);
   expect((await restored.db.get("greeting")).value).toBe("hello");
 });

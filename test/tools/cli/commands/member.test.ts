@@ -66,13 +66,13 @@ test.each(["--listen", "--health"])(
   },
 );
 
-test("a member with --join does not found a cluster, and quorate status shows which one must add it", async () => {
+test("a member with --join does not bootstrap a cluster, and quorate status shows which one must add it", async () => {
   const [port, folder] = [await freePorts(), await temporaryFolder()];
   const [first, second] = [`127.0.0.1:${port}`, `127.0.0.1:${port + 1}`];
   const [alone = []] = clusterArguments(folder, port, ["n1"]);
   const joins = ["node", "--id", "n2", "--join", first, "--address", second];
-  const founder = startMember(...alone);
-  await founder.shows(/leader in term/);
+  const firstMember = startMember(...alone);
+  await firstMember.shows(/leader in term/);
   const joining = startMember(...joins, "--data", join(folder, "n2"), ...TIMING);
   const text = `add n2 at ${second} to the cluster of n1`;
   await joining.shows(new RegExp(`waits: ${text}`));

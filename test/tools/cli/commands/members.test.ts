@@ -115,7 +115,7 @@ async function answering(
     status: () => full,
     changeMembers: never,
     cancelMemberChange: never,
-    found: never,
+    bootstrap: never,
     capture: never,
     diagnostics: never,
     transferLeadership: never,
@@ -270,7 +270,7 @@ No member leads, according to n1. A majority must run with its data, and reach e
   n2 at [::1]:1 does not answer
   n3 at ${empty} runs with an empty folder
 If the data of a majority is lost, first save what is left: quorate backup FILE --without-leader
-Then see "quorate help found".
+Then see "quorate help bootstrap".
 `);
     expect(code).toBe(1);
   });

@@ -41,7 +41,7 @@ async function start(...args: readonly string[]): Promise<Started> {
 }
 
 /** Creates the data of a cluster with members in this process. The value of "k" is "v". */
-async function found(folder: string, ids: readonly string[]): Promise<void> {
+async function bootstrap(folder: string, ids: readonly string[]): Promise<void> {
   const basePort = await freePorts();
   const members = clusterArguments(folder, basePort, ids).map((args) => startMember(...args));
   await untilLed(members);
@@ -64,7 +64,7 @@ async function untilEnded(pid: number): Promise<void> {
 
 test("--members adds members to an existing cluster, and Ctrl-C stops all of them and keeps their data", async () => {
   const folder = await temporaryFolder();
-  await found(folder, ["n1"]);
+  await bootstrap(folder, ["n1"]);
   const { program, basePort, pids } = await start("--data", folder, "--members", "3");
   await program.shows(/Adding n2, n3 to the cluster of n1\.\n/);
   await program.shows(/The cluster has 3 members now\.\n/);
@@ -84,7 +84,7 @@ test("--members adds members to an existing cluster, and Ctrl-C stops all of the
 
 test("--members says how to remove members, and the last one stops if quorate start is killed", async () => {
   const folder = await temporaryFolder();
-  await found(folder, ["n1", "n2", "n3"]);
+  await bootstrap(folder, ["n1", "n2", "n3"]);
   const { program, basePort } = await start("--data", folder, "--members", "1");
   const [, command = ""] = await program.shows(/To keep only 1:\n\n {2}npx quorate (.*)\n/);
   expect(command).toMatch(/^members remove n2 n3 --endpoints /);
@@ -181,7 +181,7 @@ test("Ctrl-C stops a member that does not finish its start", async ({ skip }) =>
 
 test("a member that has lost its data takes part again with its former data, or with a copy from the others", async () => {
   const folder = await temporaryFolder();
-  await found(folder, ["n1", "n2", "n3"]);
+  await bootstrap(folder, ["n1", "n2", "n3"]);
   const [data, aside] = [join(folder, "n2"), join(folder, "aside")];
   await rename(data, aside);
   const { program, basePort, pids } = await start("--data", folder);

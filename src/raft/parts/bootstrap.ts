@@ -1,20 +1,25 @@
 /**
- * Runs the founding protocol (`core/founding.ts`) while this member has no cluster: exchanges states with the listed members,
- * writes the founding record, and passes the first configuration to the core. Once the member has a cluster, it only answers
+ * Runs the bootstrap protocol (`core/bootstrap.ts`) while this member has no cluster: exchanges states with the listed members,
+ * writes the bootstrap record, and passes the first configuration to the core. Once the member has a cluster, it only answers
  * members that have none.
  *
  * `Search` finds the members of an existing cluster, for a member that has no leader.
  */
 
-import { forget, hear, nameOf, nextStep, recorded, startFounding } from "../core/founding.ts";
-import type { Founding, FoundingRecord, FoundingState, FoundingStep } from "../core/founding.ts";
+import { forget, hear, nameOf, nextStep, recorded, startBootstrap } from "../core/bootstrap.ts";
+import type {
+  Bootstrap,
+  BootstrapRecord,
+  BootstrapState,
+  BootstrapStep,
+} from "../core/bootstrap.ts";
 import { has, membersOf } from "../core/membership.ts";
 import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
 import type { Member, SnapshotMeta, NodeId } from "../core/types.ts";
 import { RaftError, rejection } from "../errors.ts";
 import { privateError } from "../util/logging.ts";
 import type { Timer } from "../interfaces/clock.ts";
-import type { FoundingMessage, PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
+import type { BootstrapMessage, PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { randomId } from "../util/random.ts";
 import { otherStateMachine, introductionOf, refusalOf } from "./peer-addresses.ts";
 import { Scope } from "../util/scope.ts";
@@ -26,12 +31,14 @@ const SILENT_TIMEOUTS = 3;
 /** Number of election timeouts between two rounds of questions to the addresses in the option `join`. */
 const JOIN_INTERVAL = 10;
 
-export class Founder implements Part {
+export class Bootstrapper implements Part {
   readonly moment = "before sending";
-  readonly messages: Handlers<FoundingMessage> = { Founding: (message) => this.#receive(message) };
+  readonly messages: Handlers<BootstrapMessage> = {
+    Bootstrap: (message) => this.#receive(message),
+  };
   readonly #settings: PartSettings;
   readonly #node: Host;
-  #founding: Founding;
+  #bootstrap: Bootstrap;
   /** When the state of each member is forgotten, by name. */
   readonly #forgetAt = new Map<string, number>();
   /** Until this time, the members of an existing cluster may not have called yet. */
@@ -41,7 +48,7 @@ export class Founder implements Part {
    * `ended`: the core has its first configuration, or receives it from a leader.
    */
   #stage: "opened" | "running" | "recording" | "ended" = "opened";
-  /** Set while a leader sends its log and the core has nothing of it yet. `invited`: an operator has asked for a founding since then. */
+  /** Set while a leader sends its log and the core has nothing of it yet. `invited`: an operator has asked for a bootstrap since then. */
   #joining: "begun" | "invited" | undefined;
   /** The uid of the cluster that is stored on disk, or `""` if there is none. */
   #clusterUid = "";
@@ -51,59 +58,59 @@ export class Founder implements Part {
   #waitingFor: string | undefined;
   /** The last refusal of each listed member that has not been heard from since, by name. */
   readonly #refusals = new Map<string, string>();
-  /** With the option `discover`: the reason why the last founding has waited, and when its list of members expires. */
+  /** With the option `discover`: the reason why the last bootstrap has waited, and when its list of members expires. */
   obstacle: string | undefined;
   #invitedUntil = Infinity;
-  /** A staged backup. If this instance coordinates a founding, the cluster begins with it. */
+  /** A staged backup. If this instance coordinates a bootstrap, the cluster begins with it. */
   #backup: SnapshotMeta | undefined;
   /** The backup that the core has got, if any. */
-  foundedFrom: SnapshotMeta | undefined;
+  bootstrappedFrom: SnapshotMeta | undefined;
   #timer: Timer | undefined;
   readonly #ended = new AbortController();
 
-  constructor(settings: PartSettings, node: Host, record: FoundingRecord | undefined) {
+  constructor(settings: PartSettings, node: Host, record: BootstrapRecord | undefined) {
     this.#settings = settings;
     this.#node = node;
-    this.#founding = this.#begin(settings.addresses, record);
+    this.#bootstrap = this.#begin(settings.addresses, record);
   }
 
-  #begin(addresses: ReadonlyMap<string, string>, record: FoundingRecord | undefined): Founding {
+  #begin(addresses: ReadonlyMap<string, string>, record: BootstrapRecord | undefined): Bootstrap {
     const { raft, discover } = this.#settings;
-    return startFounding(raft.id, addresses, record, discover !== undefined);
+    return startBootstrap(raft.id, addresses, record, discover !== undefined);
   }
 
   /**
-   * Lets this instance found a cluster with these members, for a short time. Returns false if it has a cluster, or another list. So an
-   * instance takes part in only one founding at a time, and only while an operator's request lasts. The first member coordinates.
+   * Lets this instance bootstrap a cluster with these members, for a short time. Returns false if it has a cluster, or another list. So an
+   * instance takes part in only one bootstrap at a time, and only while an operator's request lasts. The first member coordinates.
    */
   invite(members: readonly Member[]): boolean {
     const { clock, raft } = this.#settings;
-    const { own } = this.#founding;
+    const { own } = this.#bootstrap;
     this.#joining &&= "invited";
     if (this.#stage === "ended" || !has(members, raft.id)) return false;
     const addresses = new Map(members.map(({ id, address }) => [nameOf(id), address]));
     const sorted = this.#begin(addresses, own.record);
     const next = { ...sorted, own: { ...sorted.own, names: [...addresses.keys()] } };
-    if (own.names.length === 0) this.#founding = next;
+    if (own.names.length === 0) this.#bootstrap = next;
     else if (own.names.join() !== next.own.names.join()) return false;
     this.#invitedUntil = clock.now() + SILENT_TIMEOUTS * raft.electionTimeoutMs;
     return true;
   }
 
-  /** Makes the cluster begin with this staged snapshot, if this instance founds it while `founding` runs. */
-  async withBackup(snapshot: SnapshotMeta, founding: () => Promise<void>): Promise<void> {
+  /** Makes the cluster begin with this staged snapshot, if this instance bootstraps it while `bootstrap` runs. */
+  async withBackup(snapshot: SnapshotMeta, bootstrap: () => Promise<void>): Promise<void> {
     if (this.#backup !== undefined)
       throw rejection(
         "RAFT_CHANGE_PENDING",
-        "this instance is founding a cluster from another backup",
+        "this instance is bootstrapping a cluster from another backup",
       );
     this.#backup = snapshot;
     try {
-      await founding();
+      await bootstrap();
     } finally {
       this.#backup = undefined;
-      // The invitation lasts a little longer, and would now found an empty cluster.
-      this.#founding = this.#begin(new Map(), this.#founding.own.record);
+      // The invitation lasts a little longer, and would now bootstrap an empty cluster.
+      this.#bootstrap = this.#begin(new Map(), this.#bootstrap.own.record);
     }
   }
 
@@ -125,7 +132,7 @@ export class Founder implements Part {
 
   /** Records that a listed member has refused this member, so that the operator is not told to start a member that is running. */
   onRefused(name: string, reason: string): void {
-    if (this.#founding.addresses.has(name)) this.#refusals.set(name, reason);
+    if (this.#bootstrap.addresses.has(name)) this.#refusals.set(name, reason);
   }
 
   stop(): void {
@@ -154,12 +161,12 @@ export class Founder implements Part {
     this.#hasLog = true;
     this.#waitingFor = undefined;
     this.#clusterUid = clusterUidOf(state);
-    // Prepared members ignore vote requests until they know that their cluster was founded.
+    // Prepared members ignore vote requests until they know that their cluster was bootstrapped.
     if (this.#clusterUid !== "") this.#sendToAll();
   }
 
   /** Handles the state of another member. */
-  #receive({ from, state }: FoundingMessage): void {
+  #receive({ from, state }: BootstrapMessage): void {
     if (this.#clusterUid !== "") {
       if (state.clusterUid === "") this.#send(from);
       return;
@@ -167,7 +174,7 @@ export class Founder implements Part {
     if (this.#stage === "ended" || state.id !== from) return;
     const name = nameOf(from);
     this.#refusals.delete(name);
-    const known = this.#founding.heard.get(name);
+    const known = this.#bootstrap.heard.get(name);
     // Two processes have this name, and would replace each other's state all the time. The one with a cluster counts while it runs.
     const isOther = known !== undefined && known.id !== from;
     if (isOther && known.clusterUid !== "" && state.clusterUid === "") return;
@@ -187,18 +194,18 @@ export class Founder implements Part {
   }
 
   /** Returns whether the state counts. */
-  #hear(state: FoundingState): boolean {
+  #hear(state: BootstrapState): boolean {
     const { clock, raft, transport } = this.#settings;
     const name = nameOf(state.id);
-    this.#founding = hear(this.#founding, state);
-    if (this.#founding.heard.get(name) !== state) return false;
+    this.#bootstrap = hear(this.#bootstrap, state);
+    if (this.#bootstrap.heard.get(name) !== state) return false;
     const redialMs = state.clusterUid === "" ? 0 : (transport.redialMs ?? 0);
     this.#forgetAt.set(name, clock.now() + SILENT_TIMEOUTS * raft.electionTimeoutMs + redialMs);
     return true;
   }
 
   /**
-   * Whether the core may handle this message from another member. Messages are dropped before the first turn, and while a founding record
+   * Whether the core may handle this message from another member. Messages are dropped before the first turn, and while a bootstrap record
    * is on disk. Otherwise the log would lack entry 1, or a cluster other than the recorded one could take over this disk.
    */
   allows(message: PeerMessage): boolean {
@@ -208,10 +215,10 @@ export class Founder implements Part {
     const isLog = message.type === "AppendEntries" || message.type === "SnapshotChunk";
     if (isLog) this.#followed ||= uid;
     if (this.#stage === "ended") return true;
-    const { own, isRepeatable } = this.#founding;
+    const { own, isRepeatable } = this.#bootstrap;
     // A leader repeats lost entries only after an answer to its heartbeat.
     const isCalled = message.type === "Heartbeat" && uid !== "" && uid !== own.record?.clusterUid;
-    // No operator could empty the disk of an instance whose founding has lost against another one.
+    // No operator could empty the disk of an instance whose bootstrap has lost against another one.
     const isFree = own.record === undefined || (isRepeatable && (isLog || isCalled));
     if (this.#stage !== "running" || !isFree) return false;
     if (!isLog) return true;
@@ -231,7 +238,7 @@ export class Founder implements Part {
   }
 
   /**
-   * Warns if the option `members` does not match the cluster's members. If the option lacks members, this member could found a new cluster
+   * Warns if the option `members` does not match the cluster's members. If the option lacks members, this member could bootstrap a new cluster
    * without them after losing its disk. If the option has extra members, the disk may belong to another cluster.
    */
   #warnOfOtherMembers(state: Readonly<RaftState>): void {
@@ -254,12 +261,12 @@ export class Founder implements Part {
     const { clock, raft } = this.#settings;
     if (clock.now() >= this.#invitedUntil) {
       this.#invitedUntil = Infinity;
-      this.#founding = this.#begin(new Map(), this.#founding.own.record);
+      this.#bootstrap = this.#begin(new Map(), this.#bootstrap.own.record);
     }
     for (const [name, forgetAt] of this.#forgetAt) {
       if (clock.now() < forgetAt) continue;
       this.#forgetAt.delete(name);
-      this.#founding = forget(this.#founding, name);
+      this.#bootstrap = forget(this.#bootstrap, name);
     }
     this.#sendToAll();
     this.#advance();
@@ -271,7 +278,7 @@ export class Founder implements Part {
     if (this.#stage !== "running") return;
     const { clock, random } = this.#settings;
     const step = nextStep(
-      this.#founding,
+      this.#bootstrap,
       () => randomId(random),
       (id) => this.#node.members.introductionOf(id)?.address,
     );
@@ -281,7 +288,7 @@ export class Founder implements Part {
           return this.#wait({ reason: "members", text: "an existing cluster may still call" });
         this.#stage = "recording";
         return this.#node.track(this.#record(step.record));
-      case "found":
+      case "bootstrap":
         this.stop();
         this.#followed = step.configuration.clusterUid;
         // The new cluster does not have the uid of the record, so the other members wait until it adds them.
@@ -290,27 +297,27 @@ export class Founder implements Part {
           step.configuration.voters[0]?.id === this.#settings.raft.id
         )
           return this.#node.report({
-            type: "foundFrom",
-            snapshot: (this.foundedFrom = this.#backup),
+            type: "bootstrapFrom",
+            snapshot: (this.bootstrappedFrom = this.#backup),
           });
-        return this.#node.report({ type: "found", configuration: step.configuration });
+        return this.#node.report({ type: "bootstrap", configuration: step.configuration });
       case "wait":
         return this.#wait(step);
     }
   }
 
-  async #record(record: FoundingRecord): Promise<void> {
+  async #record(record: BootstrapRecord): Promise<void> {
     refuseForeignState(this.#settings);
-    await this.#settings.storage.recordFounding(record);
+    await this.#settings.storage.recordBootstrap(record);
     if (this.#stage !== "recording") return;
     this.#stage = "running";
-    this.#founding = recorded(this.#founding, record);
+    this.#bootstrap = recorded(this.#bootstrap, record);
     this.#sendToAll();
     this.#advance();
   }
 
-  #wait({ reason, text }: Pick<FoundingStep & { type: "wait" }, "reason" | "text">): void {
-    if (this.#founding.isRepeatable) return void (this.obstacle = text);
+  #wait({ reason, text }: Pick<BootstrapStep & { type: "wait" }, "reason" | "text">): void {
+    if (this.#bootstrap.isRepeatable) return void (this.obstacle = text);
     if (text === this.#waitingFor) return;
     this.#waitingFor = text;
     const { logger } = this.#settings;
@@ -365,7 +372,7 @@ export class Founder implements Part {
 
   #sendToAll(): void {
     const self = nameOf(this.#settings.raft.id);
-    const { addresses, heard } = this.#founding;
+    const { addresses, heard } = this.#bootstrap;
     for (const name of addresses.keys()) if (name !== self) this.#send(name);
     for (const [name, { id }] of heard) if (name === self || !addresses.has(name)) this.#send(id);
   }
@@ -374,8 +381,8 @@ export class Founder implements Part {
     // Until the storage has answered, it is unknown which record is on the disk.
     if (this.#stage === "recording") return;
     const { raft, transport } = this.#settings;
-    const state: FoundingState = { ...this.#founding.own, clusterUid: this.#clusterUid };
-    transport.send({ type: "Founding", from: raft.id, to, state });
+    const state: BootstrapState = { ...this.#bootstrap.own, clusterUid: this.#clusterUid };
+    transport.send({ type: "Bootstrap", from: raft.id, to, state });
   }
 }
 

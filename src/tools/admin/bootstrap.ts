@@ -1,8 +1,8 @@
-/** Founds a cluster from a backup, and decides whether it runs the jobs in that backup. */
+/** Bootstraps a cluster from a backup, and decides whether it runs the jobs in that backup. */
 
 import type { CapturedState } from "../../raft/interfaces/state-machine.ts";
 import type { Storage } from "../../raft/interfaces/storage.ts";
-import { foundFrom } from "../../raft/parts/first-snapshot.ts";
+import { bootstrapFrom } from "../../raft/parts/first-snapshot.ts";
 import { withEntries } from "../../raft/node/backup-log.ts";
 import { encodeSessionCommand } from "../../raft/codec/sessions.ts";
 import { oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";
@@ -11,7 +11,7 @@ import { partsOf, type Client } from "../../store/client/client.ts";
 import { encodeCommand, STORE_NAME } from "../../store/protocol/commands.ts";
 
 /** The first member of a new cluster. */
-export interface Founder {
+export interface FirstMember {
   /** The option `clusterId` of the member, which is "quorate" by default. */
   readonly clusterId: string;
   /** The option `id` of the member. */
@@ -25,13 +25,13 @@ export interface Founder {
  * member of a new cluster, and refuses members of the old cluster. If the storage has data, rejects with `RAFT_CHANGE_UNSAFE` and
  * changes nothing. Also rejects if the storage or the chunks fail.
  */
-export async function foundCluster(
+export async function bootstrapCluster(
   storage: Storage,
-  { id, ...others }: Founder,
+  { id, ...others }: FirstMember,
   state: CapturedState,
 ): Promise<void> {
-  const founder = { ...others, name: id };
-  await foundFrom(storage, founder, state, { wallTime: Date.now(), random: systemRandom });
+  const firstMember = { ...others, name: id };
+  await bootstrapFrom(storage, firstMember, state, { wallTime: Date.now(), random: systemRandom });
 }
 
 /**

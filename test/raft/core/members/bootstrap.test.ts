@@ -5,8 +5,8 @@ import { from } from "../support/say.ts";
 import { ELECTION_MS, Server } from "../support/server.ts";
 import { configuration, configurationEntry } from "../support/world.ts";
 
-const founding = { ...configuration("abc"), clusterUid: "u1" };
-const entry1 = configurationEntry({ term: 1, index: 1 }, founding);
+const bootstrap = { ...configuration("abc"), clusterUid: "u1" };
+const entry1 = configurationEntry({ term: 1, index: 1 }, bootstrap);
 
 function blank(id = "a", preVote = true): Server {
   return new Server({ id, voters: "", options: { preVote } });
@@ -43,16 +43,16 @@ test("rule 73: a blank server accepts entries from a leader, and can vote after 
   expect(a.sent()).toMatchObject([{ voteGranted: true }]);
 });
 
-test("rule 75: the founding configuration is entry 1 in term 1, and not committed yet", () => {
-  const b = blank("b").step({ type: "found", configuration: founding });
+test("rule 75: the bootstrap configuration is entry 1 in term 1, and not committed yet", () => {
+  const b = blank("b").step({ type: "bootstrap", configuration: bootstrap });
   expect(b.entryAt(1)).toMatchObject({ ...entry1, time: 0 });
   expect(b.state).toMatchObject({ currentTerm: 1, commitIndex: 0, role: "follower" });
-  expect(b.raft.status().configuration).toEqual(founding);
-  expect(b.restart().raft.status().configuration).toEqual(founding);
+  expect(b.raft.status().configuration).toEqual(bootstrap);
+  expect(b.restart().raft.status().configuration).toEqual(bootstrap);
 });
 
-test("the first voter of a founding configuration asks for votes when entry 1 is durable", () => {
-  const a = blank().hold("writes").step({ type: "found", configuration: founding });
+test("the first voter of a bootstrap configuration asks for votes when entry 1 is durable", () => {
+  const a = blank().hold("writes").step({ type: "bootstrap", configuration: bootstrap });
   expect(a.sent()).toEqual([]);
   a.finishWrite();
   expect(a.sent()).toMatchObject([
@@ -63,19 +63,19 @@ test("the first voter of a founding configuration asks for votes when entry 1 is
   expect(a.role).toBe("leader");
 });
 
-test("a founder that crashes before entry 1 is durable is blank again", () => {
-  const a = blank().hold("writes").step({ type: "found", configuration: founding });
+test("an initial member that crashes before entry 1 is durable is blank again", () => {
+  const a = blank().hold("writes").step({ type: "bootstrap", configuration: bootstrap });
   a.restart();
   expect(a.state).toMatchObject({ currentTerm: 0, votedFor: undefined });
   expect(a.lastIndex).toBe(0);
 });
 
-test("a cluster of one commits its founding configuration at once", () => {
-  const a = blank().step({ type: "found", configuration: configuration("a") });
+test("a cluster of one commits its bootstrap configuration at once", () => {
+  const a = blank().step({ type: "bootstrap", configuration: configuration("a") });
   expect(a.state).toMatchObject({ role: "leader", commitIndex: 2 });
 });
 
-test("a server with a log does not found a cluster", () => {
+test("a server with a log does not bootstrap a cluster", () => {
   const a = new Server({ log: [1] });
-  expect(() => a.step({ type: "found", configuration: founding })).toThrow("log is empty");
+  expect(() => a.step({ type: "bootstrap", configuration: bootstrap })).toThrow("log is empty");
 });

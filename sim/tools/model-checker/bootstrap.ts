@@ -1,5 +1,5 @@
 /**
- * Explores the protocol that founds a cluster (`src/raft/core/founding.ts`): every order of messages, writes, crashes, lost
+ * Explores the protocol that bootstraps a cluster (`src/raft/core/bootstrap.ts`): every order of messages, writes, crashes, lost
  * disks and restarts with another list. Every state that a member has ever sent can arrive at any time and any number of
  * times.
  *
@@ -13,15 +13,15 @@ import {
   nameOf,
   nextStep,
   recorded,
-  startFounding,
-  type Founding,
-  type FoundingRecord,
-  type FoundingState,
-  type FoundingStep,
-} from "../../../src/raft/core/founding.ts";
+  startBootstrap,
+  type Bootstrap,
+  type BootstrapRecord,
+  type BootstrapState,
+  type BootstrapStep,
+} from "../../../src/raft/core/bootstrap.ts";
 import { Violation } from "./violation.ts";
 
-export interface FoundingSetup {
+export interface BootstrapSetup {
   /**
    * The possible lists of each member, for example `["ab", "abc"]`. Each letter is the name of a member. A member starts
    * with its first list, and may have another one after a crash.
@@ -33,31 +33,31 @@ export interface FoundingSetup {
   readonly wipes: number;
   /** Maximum number of records that one coordinator makes. */
   readonly attempts: number;
-  /** Whether the members have the option `discover`. Each list is then that of a request to found, and crashes have no limit. */
+  /** Whether the members have the option `discover`. Each list is then that of a request to bootstrap, and crashes have no limit. */
   readonly discover?: boolean;
 }
 
-export interface FoundingExploration {
+export interface BootstrapExploration {
   readonly states: number;
   /** Whether all states within the limits were explored. */
   readonly isWhole: boolean;
   /** The number of states in which all members belong to a cluster, or with `discover` as many as a list has. */
-  readonly founded: number;
+  readonly bootstrapped: number;
   /** The shortest path to a violation, one line per move. */
   readonly found: { readonly violation: Violation; readonly moves: readonly string[] } | undefined;
 }
 
-/** A member in memory and on disk. `founding.own` is what is on disk. */
+/** A member in memory and on disk. `bootstrap.own` is what is on disk. */
 interface Store {
-  readonly founding: Founding;
+  readonly bootstrap: Bootstrap;
   /** The write that is in flight. */
-  readonly writing: FoundingStep | undefined;
+  readonly writing: BootstrapStep | undefined;
 }
 
 interface World {
   readonly stores: readonly Store[];
   /** Every state that a member had on disk, and may have sent. */
-  readonly sent: ReadonlySet<FoundingState>;
+  readonly sent: ReadonlySet<BootstrapState>;
   readonly crashes: number;
   readonly wipes: number;
 }
@@ -75,20 +75,23 @@ const MAX_ROUNDS = 100;
  * Explores all states of a setup, up to `maxStates`. Stops when a store belongs to two clusters. If members can get stuck,
  * the search goes on, because the same bug may also lead to two clusters.
  */
-export function exploreFounding(setup: FoundingSetup, maxStates = 5_000_000): FoundingExploration {
-  const worlds = new FoundingWorlds(setup);
+export function exploreBootstrap(
+  setup: BootstrapSetup,
+  maxStates = 5_000_000,
+): BootstrapExploration {
+  const worlds = new BootstrapWorlds(setup);
   const first = worlds.first();
   const known = new Set([worlds.keyOf(first)]);
   const parents = [0];
   const moves = [""];
   const sizes = setup.lists.flat().map(({ length }) => length);
   const needed = setup.discover === true ? Math.min(...sizes) : setup.lists.length;
-  let founded = 0;
-  let stuck: FoundingExploration["found"];
-  const end = (isWhole: boolean, found = stuck): FoundingExploration => {
-    return { states: known.size, isWhole, founded, found };
+  let bootstrapped = 0;
+  let stuck: BootstrapExploration["found"];
+  const end = (isWhole: boolean, found = stuck): BootstrapExploration => {
+    return { states: known.size, isWhole, bootstrapped, found };
   };
-  const foundAt = (number: number, violation: Violation): FoundingExploration["found"] => {
+  const foundAt = (number: number, violation: Violation): BootstrapExploration["found"] => {
     const path: string[] = [];
     for (let at = number; at > 0; at = parents[at] ?? 0) path.push(moves[at] ?? "");
     return { violation, moves: path.toReversed() };
@@ -101,7 +104,7 @@ export function exploreFounding(setup: FoundingSetup, maxStates = 5_000_000): Fo
       if (split !== undefined) return end(false, foundAt(number, split));
       const reason = stuck === undefined ? worlds.findStuck(world) : undefined;
       if (reason !== undefined) stuck = foundAt(number, reason);
-      if (world.stores.filter(isFounded).length >= needed) founded += 1;
+      if (world.stores.filter(isBootstrapped).length >= needed) bootstrapped += 1;
       if (known.size >= maxStates) return end(false);
 
       for (const { move, world: after } of worlds.after(world)) {
@@ -120,17 +123,17 @@ export function exploreFounding(setup: FoundingSetup, maxStates = 5_000_000): Fo
 }
 
 /** Computes the moves of a setup. Equal stores and equal states are the same object, so that they are quick to compare. */
-class FoundingWorlds {
-  readonly #setup: FoundingSetup;
+class BootstrapWorlds {
+  readonly #setup: BootstrapSetup;
   readonly #stores = new Map<string, Store>();
-  readonly #states = new Map<string, FoundingState>();
-  readonly #numbers = new Map<Store | FoundingState, number>();
+  readonly #states = new Map<string, BootstrapState>();
+  readonly #numbers = new Map<Store | BootstrapState, number>();
   /** The known outcomes of moves. The state of a received message stands for its delivery. */
-  readonly #outcomes = new Map<Store, Map<string | FoundingState, Store>>();
+  readonly #outcomes = new Map<Store, Map<string | BootstrapState, Store>>();
   /** The situations whose end was checked. */
   readonly #ended = new Set<string>();
 
-  constructor(setup: FoundingSetup) {
+  constructor(setup: BootstrapSetup) {
     this.#setup = setup;
   }
 
@@ -141,7 +144,7 @@ class FoundingWorlds {
   }
 
   keyOf({ stores, sent, crashes, wipes }: World): string {
-    const numberOf = (value: Store | FoundingState): number => this.#numbers.get(value) ?? -1;
+    const numberOf = (value: Store | BootstrapState): number => this.#numbers.get(value) ?? -1;
     const numbers = [...sent].map(numberOf).toSorted((a, b) => a - b);
     return [...stores.map(numberOf), "", ...numbers, "", crashes, wipes].join();
   }
@@ -164,7 +167,7 @@ class FoundingWorlds {
       if (world.wipes > 0) yield next(`${name} loses its disk`, this.#wiped(store), "wipes");
       if (this.#setup.discover === true) {
         for (const after of this.#writes(store, slot, world.sent))
-          yield next(`${name} writes ${textOf(after.founding.own)}`, after);
+          yield next(`${name} writes ${textOf(after.bootstrap.own)}`, after);
         continue;
       }
       for (const state of world.sent) {
@@ -184,7 +187,7 @@ class FoundingWorlds {
   }
 
   /** Returns the results of all writes that a member can make next, with any of its lists and after any of these messages. */
-  #writes(store: Store, slot: number, sent: ReadonlySet<FoundingState>): ReadonlySet<Store> {
+  #writes(store: Store, slot: number, sent: ReadonlySet<BootstrapState>): ReadonlySet<Store> {
     const lists = this.#setup.lists[slot] ?? [];
     const reached = new Set(lists.map((list) => this.#restarted(store, list)));
     const written = new Set<Store>();
@@ -204,9 +207,9 @@ class FoundingWorlds {
    */
   findTwoClusters({ sent }: World): Violation | undefined {
     // A disk's records have rising numbers, so its last one has the highest.
-    const hasGivenUp = (id: string, { attempt }: FoundingRecord): boolean =>
+    const hasGivenUp = (id: string, { attempt }: BootstrapRecord): boolean =>
       [...sent].some((state) => state.id === id && (state.record?.attempt ?? 0) > attempt);
-    const hasMajority = (record: FoundingRecord): boolean =>
+    const hasMajority = (record: BootstrapRecord): boolean =>
       2 * record.members.filter(({ id }) => !hasGivenUp(id, record)).length > record.members.length;
     const owners = new Map<string, string>();
     for (const { clusterUid, record } of sent) {
@@ -248,11 +251,11 @@ class FoundingWorlds {
       const before = stores;
       stores = stores.map((store) => {
         let after = store;
-        for (const { founding } of before) after = this.#deliver(after, founding.own);
+        for (const { bootstrap } of before) after = this.#deliver(after, bootstrap.own);
         return after.writing === undefined ? after : this.#written(after);
       });
       if (stores.some((store, slot) => store !== before[slot])) continue;
-      return this.#setup.discover === true ? findUnfounded(stores) : this.#findWaiting(stores);
+      return this.#setup.discover === true ? findUnbootstrapped(stores) : this.#findWaiting(stores);
     }
     return new Violation("leader-elected", "the members exchange records endlessly");
   }
@@ -260,20 +263,20 @@ class FoundingWorlds {
   #findWaiting(stores: readonly Store[]): Violation | undefined {
     const { lists } = this.#setup;
     const isSameList = new Set(lists.flat()).size === 1;
-    for (const { founding } of stores) {
-      const { own } = founding;
-      const step = nextStep(founding, () => "");
+    for (const { bootstrap } of stores) {
+      const { own } = bootstrap;
+      const step = nextStep(bootstrap, () => "");
       if (own.clusterUid !== "") continue;
       if (step.type !== "wait") return new Violation("leader-elected", `${own.id} does not go on`);
 
-      const clusters = stores.filter(isFounded).map((store) => store.founding.own.record);
+      const clusters = stores.filter(isBootstrapped).map((store) => store.bootstrap.own.record);
       const isMember = clusters.some((record) => record?.members.some(({ id }) => id === own.id));
-      const coordinator = stores.find((store) => nameOf(store.founding.own.id) === own.names[0]);
+      const coordinator = stores.find((store) => nameOf(store.bootstrap.own.id) === own.names[0]);
       const isGood: Record<typeof step.reason, boolean> = {
         members: !isSameList,
         lists: !isSameList,
         admission: clusters.length > 0 && !isMember,
-        coordinator: !isSameList || coordinator?.founding.own.id.endsWith("/1") === false,
+        coordinator: !isSameList || coordinator?.bootstrap.own.id.endsWith("/1") === false,
       };
       if (!isGood[step.reason])
         return new Violation("leader-elected", `${own.id} waits forever: ${step.text}`);
@@ -281,49 +284,52 @@ class FoundingWorlds {
     return undefined;
   }
 
-  #start(id: string, list: string, old?: FoundingState): Store {
+  #start(id: string, list: string, old?: BootstrapState): Store {
     const addresses = new Map(list.split("").map((name) => [name, `${name}:1`]));
-    const founding = startFounding(id, addresses, old?.record, this.#setup.discover);
-    const own = { ...founding.own, clusterUid: old?.clusterUid ?? "" };
-    return this.#settle({ founding: { ...founding, own }, writing: undefined });
+    const bootstrap = startBootstrap(id, addresses, old?.record, this.#setup.discover);
+    const own = { ...bootstrap.own, clusterUid: old?.clusterUid ?? "" };
+    return this.#settle({ bootstrap: { ...bootstrap, own }, writing: undefined });
   }
 
   #restarted(store: Store, list: string): Store {
-    const { own } = store.founding;
+    const { own } = store.bootstrap;
     return this.#outcome(store, `restart ${list}`, () => this.#start(own.id, list, own));
   }
 
   #wiped(store: Store): Store {
-    const { id, names } = store.founding.own;
+    const { id, names } = store.bootstrap.own;
     const disk = Number(id.slice(id.indexOf("/") + 1)) + 1;
     return this.#outcome(store, "wipe", () => this.#start(`${nameOf(id)}/${disk}`, names.join("")));
   }
 
-  #deliver(store: Store, state: FoundingState): Store {
-    if (isFounded(store)) return store;
+  #deliver(store: Store, state: BootstrapState): Store {
+    if (isBootstrapped(store)) return store;
     return this.#outcome(store, state, () => {
       // A member's own state stands for the timeout after which it forgets a former disk of its name.
-      const isOwn = state.id === store.founding.own.id;
-      const founding = isOwn
-        ? forget(store.founding, nameOf(state.id))
-        : hear(store.founding, state);
-      return this.#settle({ ...store, founding });
+      const isOwn = state.id === store.bootstrap.own.id;
+      const bootstrap = isOwn
+        ? forget(store.bootstrap, nameOf(state.id))
+        : hear(store.bootstrap, state);
+      return this.#settle({ ...store, bootstrap });
     });
   }
 
   #written(store: Store): Store {
-    const { founding, writing } = store;
+    const { bootstrap, writing } = store;
     return this.#outcome(store, "write", () => {
       if (writing?.type === "record")
-        return this.#settle({ founding: recorded(founding, writing.record), writing: undefined });
-      // A founded member needs no states of other members.
-      const own = { ...founding.own, clusterUid: founding.own.record?.clusterUid ?? "" };
-      return this.#settle({ founding: { ...founding, own, heard: new Map() }, writing: undefined });
+        return this.#settle({ bootstrap: recorded(bootstrap, writing.record), writing: undefined });
+      // A bootstrapped member needs no states of other members.
+      const own = { ...bootstrap.own, clusterUid: bootstrap.own.record?.clusterUid ?? "" };
+      return this.#settle({
+        bootstrap: { ...bootstrap, own, heard: new Map() },
+        writing: undefined,
+      });
     });
   }
 
-  #outcome(store: Store, move: string | FoundingState, compute: () => Store): Store {
-    const known = this.#outcomes.get(store) ?? new Map<string | FoundingState, Store>();
+  #outcome(store: Store, move: string | BootstrapState, compute: () => Store): Store {
+    const known = this.#outcomes.get(store) ?? new Map<string | BootstrapState, Store>();
     this.#outcomes.set(store, known);
     const outcome = known.get(move) ?? compute();
     known.set(move, outcome);
@@ -332,10 +338,10 @@ class FoundingWorlds {
 
   /** Starts the next write if none is in flight. */
   #settle(store: Store): Store {
-    if (isFounded(store) || store.writing !== undefined) return this.#intern(store);
-    const { own } = store.founding;
+    if (isBootstrapped(store) || store.writing !== undefined) return this.#intern(store);
+    const { own } = store.bootstrap;
     const attempt = (own.record?.attempt ?? 0) + 1;
-    const step = nextStep(store.founding, () => `${own.id}#${attempt}`);
+    const step = nextStep(store.bootstrap, () => `${own.id}#${attempt}`);
     return this.#intern(step.type === "wait" ? store : { ...store, writing: step });
   }
 
@@ -344,20 +350,20 @@ class FoundingWorlds {
     const senders = world.stores.flatMap((store, slot) =>
       discover ? (lists[slot] ?? []).map((list) => this.#restarted(store, list)) : store,
     );
-    const states = senders.map(({ founding }) => founding.own);
+    const states = senders.map(({ bootstrap }) => bootstrap.own);
     if (states.every((state) => world.sent.has(state))) return world;
     return { ...world, sent: new Set([...world.sent, ...states]) };
   }
 
-  #intern({ founding, writing }: Store): Store {
-    const own = this.#unique(this.#states, founding.own);
-    const heard = [...founding.heard].toSorted(([a], [b]) => (a < b ? -1 : 1));
+  #intern({ bootstrap, writing }: Store): Store {
+    const own = this.#unique(this.#states, bootstrap.own);
+    const heard = [...bootstrap.heard].toSorted(([a], [b]) => (a < b ? -1 : 1));
     const key = [own, ...heard.map(([, state]) => state)].map((each) => this.#numbers.get(each));
-    const store = { founding: { ...founding, own }, writing };
+    const store = { bootstrap: { ...bootstrap, own }, writing };
     return this.#unique(this.#stores, store, `${key.join()} ${JSON.stringify(writing)}`);
   }
 
-  #unique<T extends Store | FoundingState>(
+  #unique<T extends Store | BootstrapState>(
     all: Map<string, T>,
     value: T,
     key: string = JSON.stringify(value),
@@ -370,26 +376,26 @@ class FoundingWorlds {
   }
 }
 
-/** A request must found a cluster, unless there is one, or a member has a record whose coordinator and most of whose members are missing. */
-function findUnfounded(stores: readonly Store[]): Violation | undefined {
-  const states = stores.map(({ founding }) => founding.own);
-  const isStranded = ({ record }: FoundingState): boolean => {
+/** A request must bootstrap a cluster, unless there is one, or a member has a record whose coordinator and most of whose members are missing. */
+function findUnbootstrapped(stores: readonly Store[]): Violation | undefined {
+  const states = stores.map(({ bootstrap }) => bootstrap.own);
+  const isStranded = ({ record }: BootstrapState): boolean => {
     const areThere = record?.members.map(({ id }) => states.some((each) => each.id === id));
     return areThere?.[0] === false && 2 * areThere.filter(Boolean).length <= areThere.length;
   };
-  if (stores.some(isFounded) || states.some(isStranded)) return undefined;
+  if (stores.some(isBootstrapped) || states.some(isStranded)) return undefined;
   return new Violation(
     "discovery-settles",
-    `no cluster is founded by ${states.map(textOf).join(", ")}`,
+    `no cluster is bootstrapped by ${states.map(textOf).join(", ")}`,
   );
 }
 
-function isFounded({ founding }: Store): boolean {
-  return founding.own.clusterUid !== "";
+function isBootstrapped({ bootstrap }: Store): boolean {
+  return bootstrap.own.clusterUid !== "";
 }
 
-function textOf({ id, names, record, clusterUid }: FoundingState): string {
+function textOf({ id, names, record, clusterUid }: BootstrapState): string {
   const list = `${id} with ${names.join("")}`;
-  if (clusterUid !== "") return `${list}: founded ${clusterUid}`;
+  if (clusterUid !== "") return `${list}: bootstrapped ${clusterUid}`;
   return record === undefined ? `${list}: blank` : `${list}: prepared for ${record.clusterUid}`;
 }

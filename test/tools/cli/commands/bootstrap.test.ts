@@ -1,4 +1,4 @@
-/** Tests `quorate found` and `quorate backup --without-leader`. One name leads to all instances, which differ in their addresses on loopback. */
+/** Tests `quorate bootstrap` and `quorate backup --without-leader`. One name leads to all instances, which differ in their addresses on loopback. */
 // @module-tag slow
 
 import { randomBytes } from "node:crypto";
@@ -85,7 +85,7 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
   test("rules 133 and 134: three survivors without a majority become a new cluster, with higher fencing tokens", async () => {
     const { name, port, secret, file, run, startAll, kill } = await platform();
     const old = await startAll(1, 2, 3, 4, 5);
-    expect(await run("found", name)).toMatchObject({ code: 0, stderr: "" });
+    expect(await run("bootstrap", name)).toMatchObject({ code: 0, stderr: "" });
     const learners = async () =>
       (await old[0].waitForLeader()).members.filter((each) => each.learner);
     await expect.poll(learners).toHaveLength(2);
@@ -146,7 +146,7 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     );
     expect(JSON.parse(relayed.stdout)).toMatchObject({ silent: lost.map((n) => `i${n}`) });
 
-    const early = await run("found", `127.0.0.6:${port}`, "--backup", file);
+    const early = await run("bootstrap", `127.0.0.6:${port}`, "--backup", file);
     expect(early.stderr).toContain("there is a cluster already");
     const stale = connect({ endpoints: [name], secret, timeoutMs: 60_000 });
     onTestFinished(() => stale.close());
@@ -154,10 +154,10 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     await kill(1, 2, 3, 4, 5);
     const [fresh] = await startAll(7, 8);
     const waiting = fresh.get("last");
-    const founded = await run("found", name, "--backup", file);
+    const bootstrapped = await run("bootstrap", name, "--backup", file);
 
-    expect(founded).toMatchObject({ code: 0, stderr: "" });
-    expect(founded.stdout).toContain("Founded a cluster of 3 instances from the backup");
+    expect(bootstrapped).toMatchObject({ code: 0, stderr: "" });
+    expect(bootstrapped.stdout).toContain("Bootstrapped a cluster of 3 instances from the backup");
     const refusal = () =>
       stale.get("last", { timeoutMs: 1000 }).catch((error: Error) => error.message);
     await expect
@@ -198,11 +198,11 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     await startAll(1, 2);
     for (const flags of both) {
       await fails(
-        run("found", `missing.test:${port}`, ...flags, ...brief),
+        run("bootstrap", `missing.test:${port}`, ...flags, ...brief),
         /^RAFT_CONNECTION_LOST: .*missing\.test/m,
       );
       await fails(
-        run("found", name, ...flags, ...brief),
+        run("bootstrap", name, ...flags, ...brief),
         /^RAFT_CHANGE_UNSAFE: a cluster needs 3 to 64 instances/m,
       );
     }
@@ -210,18 +210,21 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     hosts.add("127.0.0.4");
     for (const flags of both) {
       await fails(
-        run("found", name, ...flags, ...brief),
+        run("bootstrap", name, ...flags, ...brief),
         /^RAFT_CHANGE_UNSAFE: 127\.0\.0\.4:\d+ does not answer/m,
       );
       await fails(
-        as("application", "found", name, ...flags),
-        /^RAFT_FORBIDDEN: .* may not found a cluster/,
+        as("application", "bootstrap", name, ...flags),
+        /^RAFT_FORBIDDEN: .* may not bootstrap a cluster/,
       );
     }
     await kill(4);
     for (const kind of ["short", "flipped"])
-      await fails(run("found", name, "--backup", `${file}.${kind}`), /^RAFT_CORRUPT: the backup /);
-    await fails(run("found", name, "--backup", `${file}.none`), /cannot read the backup/);
+      await fails(
+        run("bootstrap", name, "--backup", `${file}.${kind}`),
+        /^RAFT_CORRUPT: the backup /,
+      );
+    await fails(run("bootstrap", name, "--backup", `${file}.none`), /cannot read the backup/);
     await fails(
       run(...rescue, `missing.test:${port}`),
       /no member has a state .*ENOTFOUND missing\.test/,
@@ -239,21 +242,24 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     await using client = MemberClient.connect(`127.0.0.1:${port}`, {
       link: new TcpClientLink({ secret }),
     });
-    await expect(client.found({ backup: { ...backup, chunks: broken() } })).rejects.toThrow(
+    await expect(client.bootstrap({ backup: { ...backup, chunks: broken() } })).rejects.toThrow(
       "cut off",
     );
     await expect.poll(snapshots).toEqual([]);
     expect(await clusters()).toEqual(["", "", ""]);
 
-    const { code, stdout } = await run("found", name);
+    const { code, stdout } = await run("bootstrap", name);
     expect([code, stdout]).toEqual([
       0,
-      expect.stringMatching(/i1 .*\ni2 .*\ni3 .*\n\nFounded a cluster of 3/),
+      expect.stringMatching(/i1 .*\ni2 .*\ni3 .*\n\nBootstrapped a cluster of 3/),
     ]);
     await expect.poll(clusters).not.toContain("");
     const before = await clusters();
     for (const flags of both)
-      await fails(run("found", name, ...flags), /^RAFT_INVALID_OPTION: there is a cluster already/);
+      await fails(
+        run("bootstrap", name, ...flags),
+        /^RAFT_INVALID_OPTION: there is a cluster already/,
+      );
     const token = createToken(secret, "ann", "application");
     await using application = connect({ endpoints: [name], secret: token });
     await expect(application.backup(() => undefined)).rejects.toMatchObject({
@@ -265,7 +271,7 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
   });
 
   test.each([false, true])(
-    "found waits for the instances, and says for what (backup: %s)",
+    "bootstrap waits for the instances, and says for what (backup: %s)",
     async (hasBackup) => {
       const { name, hosts, file, run, startAll } = await platform();
       const source = await start({ data: await temporaryFolder() });
@@ -273,13 +279,13 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
       await quorate("backup", file, "--endpoints", (await source.member.status()).address);
       for (const n of [1, 2, 3]) hosts.add(`127.0.0.${n}`);
 
-      const founding = run("found", name, ...(hasBackup ? ["--backup", file] : []));
+      const bootstrapping = run("bootstrap", name, ...(hasBackup ? ["--backup", file] : []));
       await expect.poll(printed).toMatch(/Waiting for the instances.*cannot connect/);
       const [db] = await startAll(1);
       await expect.poll(printed, { timeout: 30_000 }).toMatch(/127\.0\.0\.3:\d+ does not answer/);
       await startAll(2, 3);
 
-      expect(await founding).toMatchObject({ code: 0 });
+      expect(await bootstrapping).toMatchObject({ code: 0 });
       expect((await db.get("large")).value !== undefined).toBe(hasBackup);
     },
   );
@@ -287,7 +293,7 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
   test("a backup by name succeeds although the name also lists an instance without data", async () => {
     const { name, port, secret, hosts, file, run, startAll } = await platform();
     const [db] = await startAll(1, 2, 3);
-    await run("found", name);
+    await run("bootstrap", name);
     await db.ready();
     const address = `127.0.0.4:${port}`;
     await start({ data: `${file}.data`, address, discover: [address], secret });

@@ -1,4 +1,4 @@
-/** Explores the founding of a cluster with the real protocol, and with a bug in it. */
+/** Explores the bootstrap of a cluster with the real protocol, and with a bug in it. */
 // @module-tag slow
 
 import { mkdtempSync, rmSync } from "node:fs";
@@ -6,7 +6,10 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { expect, test } from "vitest";
-import { exploreFounding, type FoundingSetup } from "../../../sim/tools/model-checker/founding.ts";
+import {
+  exploreBootstrap,
+  type BootstrapSetup,
+} from "../../../sim/tools/model-checker/bootstrap.ts";
 import { copyMutated } from "./mutated.ts";
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
@@ -28,21 +31,30 @@ test.each([
       attempts: 2,
     },
   ],
-])("rule 74: %s found one cluster or say why not", (_, setup) => {
-  const { isWhole, founded, found } = exploreFounding(setup);
+])("rule 74: %s bootstrap one cluster or say why not", (_, setup) => {
+  const { isWhole, bootstrapped, found } = exploreBootstrap(setup);
   expect(found).toBeUndefined();
   expect(isWhole).toBe(true);
-  expect(founded).toBeGreaterThan(0);
+  expect(bootstrapped).toBeGreaterThan(0);
 });
 
-test("rule 74: three members with different lists found no cluster", () => {
+test("rule 74: three members with different lists bootstrap no cluster", () => {
   const lists = [["abc"], ["abc"], ["ac"]];
-  const { isWhole, founded, found } = exploreFounding({ lists, crashes: 1, wipes: 1, attempts: 2 });
-  expect({ isWhole, founded, found }).toEqual({ isWhole: true, founded: 0, found: undefined });
+  const { isWhole, bootstrapped, found } = exploreBootstrap({
+    lists,
+    crashes: 1,
+    wipes: 1,
+    attempts: 2,
+  });
+  expect({ isWhole, bootstrapped, found }).toEqual({
+    isWhole: true,
+    bootstrapped: 0,
+    found: undefined,
+  });
 });
 
 /** Returns the setup in which requests with these lists race. */
-function requests(lists: readonly string[], attempts: number, wipes = 0): FoundingSetup {
+function requests(lists: readonly string[], attempts: number, wipes = 0): BootstrapSetup {
   const names = [...new Set(lists.join(""))].toSorted();
   const listsOf = (name: string) => lists.filter((list) => list.includes(name));
   return { lists: names.map(listsOf), crashes: 0, wipes, attempts, discover: true };
@@ -54,18 +66,18 @@ test.each([
   ["a request is repeated after a member was replaced", requests(["abc", "abd"], 3)],
   ["a request is repeated after a disk was lost", requests(["abc"], 2, 1)],
 ])("rule 130: at most one cluster gets a majority if %s", (_, setup) => {
-  const { isWhole, founded, found } = exploreFounding(setup);
+  const { isWhole, bootstrapped, found } = exploreBootstrap(setup);
   expect({ isWhole, found }).toEqual({ isWhole: true, found: undefined });
-  expect(founded).toBeGreaterThan(0);
+  expect(bootstrapped).toBeGreaterThan(0);
 });
 
-async function exploreMutated(find: string, replace: string, setup: FoundingSetup) {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-founding-"));
+async function exploreMutated(find: string, replace: string, setup: BootstrapSetup) {
+  const folder = mkdtempSync(join(tmpdir(), "quorate-bootstrap-"));
   try {
-    copyMutated(root, folder, [{ file: "src/raft/core/founding.ts", find, replace }]);
-    const url = pathToFileURL(join(folder, "sim", "tools", "model-checker", "founding.ts")).href;
-    const changed = (await import(url)) as { exploreFounding: typeof exploreFounding };
-    return changed.exploreFounding(setup).found?.violation;
+    copyMutated(root, folder, [{ file: "src/raft/core/bootstrap.ts", find, replace }]);
+    const url = pathToFileURL(join(folder, "sim", "tools", "model-checker", "bootstrap.ts")).href;
+    const changed = (await import(url)) as { exploreBootstrap: typeof exploreBootstrap };
+    return changed.exploreBootstrap(setup).found?.violation;
   } finally {
     rmSync(folder, { recursive: true, force: true });
   }
@@ -84,9 +96,9 @@ test.each([
   ["a later record of another coordinator's disk", "record.attempt > old.attempt", 2],
 ])("explore finds two clusters if a disk takes %s", async (_, replace, wipes) => {
   const find =
-    "record.attempt > old.attempt && (hasSameCoordinator || outweighs(founding, record.members, old))";
+    "record.attempt > old.attempt && (hasSameCoordinator || outweighs(bootstrap, record.members, old))";
   const setup = { lists: [["ab"], ["ab"]], crashes: 0, wipes, attempts: 2 };
-  expect(exploreFounding(setup).found).toBeUndefined();
+  expect(exploreBootstrap(setup).found).toBeUndefined();
   const violation = await exploreMutated(find, replace, setup);
   expect(violation?.property).toBe("one-cluster");
   expect(violation?.message).toMatch(/^b.* is in two clusters: a.1#. and a.2#.$/);

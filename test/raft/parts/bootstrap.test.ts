@@ -1,4 +1,4 @@
-/** Founding and admission: members without a cluster, lost disks, different lists and foreign addresses. */
+/** Bootstrap and admission: members without a cluster, lost disks, different lists and foreign addresses. */
 
 import { expect, test } from "vitest";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";
@@ -21,7 +21,7 @@ async function propose(cluster: Cluster, node: JournalNode, text: string): Promi
   await cluster.clock.settle(node.propose(bytes(text)));
 }
 
-test("rule 73: blank members that list a member with data found no cluster, but wait until it adds them", async () => {
+test("rule 73: blank members that list a member with data bootstrap no cluster, but wait until it adds them", async () => {
   const cluster = Cluster.prepare();
   await cluster.boot("n1", undefined, { members: membersNamed("n1") });
   const alone = await cluster.leader();
@@ -62,7 +62,7 @@ async function withoutFirstThree(): Promise<Cluster> {
 
 const FIRST_THREE = ["n1", "n2", "n3"];
 
-test("rule 74: blank members found no cluster while members outside their list call them, but do so after these have stopped @slow", async () => {
+test("rule 74: blank members bootstrap no cluster while members outside their list call them, but do so after these have stopped @slow", async () => {
   const cluster = await withoutFirstThree();
   const members = membersNamed(...FIRST_THREE);
 
@@ -102,14 +102,14 @@ test("a member with data and one without do not answer each other endlessly if o
   await cluster.boot("n2", new MemoryDisk(), { members: membersNamed("n2", "n3") });
   await cluster.shutDown("n1");
   await cluster.boot("n1");
-  const before = wire.count("Founding");
+  const before = wire.count("Bootstrap");
   await cluster.clock.advance(1000);
   // In each heartbeat, n2 asks n1 and n3, and n1 answers.
-  expect(wire.count("Founding") - before).toBeLessThan(80);
+  expect(wire.count("Bootstrap") - before).toBeLessThan(80);
   await cluster.stop();
 });
 
-test("rule 74: members with different lists found no cluster, and all of them say why @slow", async () => {
+test("rule 74: members with different lists bootstrap no cluster, and all of them say why @slow", async () => {
   const cluster = Cluster.prepare({ size: 5 });
   const short = { members: membersNamed("n1", "n2", "n3") };
   await cluster.boot("n1", undefined, short);
@@ -124,7 +124,7 @@ test("rule 74: members with different lists found no cluster, and all of them sa
   await cluster.stop();
 });
 
-test("EastGuard#134: two members with a list of three and one with a list of two found no cluster, and say why", async () => {
+test("EastGuard#134: two members with a list of three and one with a list of two bootstrap no cluster, and say why", async () => {
   const cluster = Cluster.prepare();
   await cluster.boot("n1");
   await cluster.boot("n2");
@@ -182,7 +182,7 @@ test("rules 76 and 77: a member of another cluster at a wrong address is refused
   await cluster.stop();
 });
 
-test("all members continue from their disks if one crashes while the cluster is founded @slow", async () => {
+test("all members continue from their disks if one crashes while the cluster is bootstrapped @slow", async () => {
   for (let steps = 0; steps < 12; steps += 1) {
     const cluster = await Cluster.start({ seed: steps, policy: () => [3] });
     await cluster.clock.advance(3 * steps);
@@ -217,7 +217,7 @@ test("rule 76: a member that was removed stops when a peer says so, and again af
   await cluster.shutDown("n1");
 });
 
-test("a member that joins waits without founding a cluster, and names the cluster that must add it", async () => {
+test("a member that joins waits without bootstrapping a cluster, and names the cluster that must add it", async () => {
   const cluster = Cluster.prepare();
   const join = { members: undefined, join: ["n1:1"], address: "n2:1" };
   await cluster.boot("n2", undefined, join);

@@ -1,4 +1,4 @@
-/** The protocol that founds a cluster. `test/sim/tools/founding.test.ts` explores all its states. */
+/** The protocol that bootstraps a cluster. `test/sim/tools/bootstrap.test.ts` explores all its states. */
 
 import { expect, test } from "vitest";
 import {
@@ -7,25 +7,29 @@ import {
   MAX_LISTED_MEMBERS,
   nextStep,
   recorded,
-  startFounding,
-} from "../../../../src/raft/core/founding.ts";
-import type { Founding, FoundingRecord, FoundingStep } from "../../../../src/raft/core/founding.ts";
+  startBootstrap,
+} from "../../../../src/raft/core/bootstrap.ts";
+import type {
+  Bootstrap,
+  BootstrapRecord,
+  BootstrapStep,
+} from "../../../../src/raft/core/bootstrap.ts";
 
 /** Starts a member with a list in which each letter is a name. */
-function member(id: string, list: string, record?: FoundingRecord): Founding {
+function member(id: string, list: string, record?: BootstrapRecord): Bootstrap {
   const addresses = new Map(list.split("").map((name) => [name, `${name}:1`]));
-  return startFounding(id, addresses, record);
+  return startBootstrap(id, addresses, record);
 }
 
-function hearAll(founding: Founding, ...others: readonly Founding[]): Founding {
-  return others.reduce((before, { own }) => hear(before, own), founding);
+function hearAll(bootstrap: Bootstrap, ...others: readonly Bootstrap[]): Bootstrap {
+  return others.reduce((before, { own }) => hear(before, own), bootstrap);
 }
 
-function next(founding: Founding): FoundingStep {
-  return nextStep(founding, () => "u1");
+function next(bootstrap: Bootstrap): BootstrapStep {
+  return nextStep(bootstrap, () => "u1");
 }
 
-function recordOf(attempt: number, ...ids: readonly string[]): FoundingRecord {
+function recordOf(attempt: number, ...ids: readonly string[]): BootstrapRecord {
   const members = ids.map((id) => ({ id, address: `${id[0]}:1` }));
   return { clusterUid: `u${attempt}`, attempt, members };
 }
@@ -46,31 +50,34 @@ test("rule 74: the coordinator makes a record when it has heard from all members
   expect(next(forget(hearAll(a, b, c), "c"))).toMatchObject({ type: "wait", text });
 });
 
-test("rule 74: the coordinator founds the cluster when all members have confirmed its record", () => {
+test("rule 74: the coordinator bootstraps the cluster when all members have confirmed its record", () => {
   const ready = recorded(hearAll(a, b, c), record);
   const text = "c must confirm the members of the new cluster";
   expect(next(hearAll(ready, recorded(b, record)))).toMatchObject({ reason: "members", text });
   const all = hearAll(ready, recorded(b, record), recorded(c, record));
-  expect(next(all)).toEqual({ type: "found", configuration });
+  expect(next(all)).toEqual({ type: "bootstrap", configuration });
 });
 
-test("a prepared member founds its cluster as soon as another member has done so", () => {
-  const founder = { ...recorded(a, record).own, clusterUid: "u1" };
-  expect(next(hear(recorded(b, record), founder))).toEqual({ type: "found", configuration });
-  expect(next(hear(b, founder))).toMatchObject({
+test("a prepared member bootstraps its cluster as soon as another member has done so", () => {
+  const coordinator = { ...recorded(a, record).own, clusterUid: "u1" };
+  expect(next(hear(recorded(b, record), coordinator))).toEqual({
+    type: "bootstrap",
+    configuration,
+  });
+  expect(next(hear(b, coordinator))).toMatchObject({
     reason: "admission",
     text: "there is already a cluster with a at a:1: add b to the cluster, or replace b if it was a member and has lost its data; if that is an old cluster that you no longer need, stop its processes",
   });
 });
 
-test("a member with a list of one founds a cluster without waiting", () => {
+test("a member with a list of one bootstraps a cluster without waiting", () => {
   const alone = member("a/1", "a");
   const own = recordOf(1, "a/1");
   expect(next(alone)).toEqual({ type: "record", record: own });
-  expect(next(recorded(alone, own))).toMatchObject({ type: "found" });
+  expect(next(recorded(alone, own))).toMatchObject({ type: "bootstrap" });
 });
 
-test("a member that joins a cluster never founds one", () => {
+test("a member that joins a cluster never bootstraps one", () => {
   const joining = member("c/1", "");
   expect(next(hearAll(joining, recorded(a, record)))).toMatchObject({ reason: "admission" });
   expect(next(hearAll(a, b, joining))).toMatchObject({
@@ -79,7 +86,7 @@ test("a member that joins a cluster never founds one", () => {
   });
 });
 
-test("rule 74: members with different lists found no cluster, and all say why", () => {
+test("rule 74: members with different lists bootstrap no cluster, and all say why", () => {
   const other = member("c/1", "ac");
   const all = [a, b, other];
   for (const each of all) {
@@ -122,16 +129,16 @@ test("members report that the coordinator has lost its disk", () => {
 test("a member that had confirmed another list asks for that list", () => {
   const all = [member("b/1", "bc", record), member("c/1", "bc")];
   for (const each of all) {
-    const text = "b had agreed to found a cluster of a, b, c: start all members with that list";
+    const text = "b had agreed to bootstrap a cluster of a, b, c: start all members with that list";
     expect(next(hearAll(each, ...all))).toMatchObject({ reason: "lists", text });
   }
 });
 
-test.each(["d/1", "a/0"])("rule 74: %s has a cluster, and keeps a from founding one", (id) => {
+test.each(["d/1", "a/0"])("rule 74: %s has a cluster, and keeps a from bootstrapping one", (id) => {
   const objector = { id, names: [], record: undefined, clusterUid: "old" };
-  const founding = hear(hearAll(a, b, c), objector);
-  expect(next(founding)).toMatchObject({ type: "wait", reason: "admission" });
-  expect(next(forget(founding, id.slice(0, 1)))).toMatchObject({ type: "record" });
+  const bootstrap = hear(hearAll(a, b, c), objector);
+  expect(next(bootstrap)).toMatchObject({ type: "wait", reason: "admission" });
+  expect(next(forget(bootstrap, id.slice(0, 1)))).toMatchObject({ type: "record" });
 });
 
 test("a member ignores states that exceed a limit, or come from blank members outside its list", () => {

@@ -1,4 +1,4 @@
-/** `quorate found`: founds a cluster in running instances with the option `discover`, or in the data folder of its first member. */
+/** `quorate bootstrap`: bootstraps a cluster in running instances with the option `discover`, or in the data folder of its first member. */
 
 import { existsSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
@@ -19,8 +19,8 @@ import {
 import { pause } from "../../../raft/util/scope.ts";
 import { GUARD, hasData, STATE } from "../../../raft/service/data-folder.ts";
 import { ALONE } from "../../../raft/service/notes.ts";
-import { checkBackup, foundCluster, readBackup, withJobs } from "../../admin/index.ts";
-import type { Founder } from "../../admin/index.ts";
+import { checkBackup, bootstrapCluster, readBackup, withJobs } from "../../admin/index.ts";
+import type { FirstMember } from "../../admin/index.ts";
 import {
   addresses,
   asClient,
@@ -37,7 +37,7 @@ import { counted, print, printError, tableWithHeadings, withSignsOfLife } from "
 import { retry } from "../../../raft/util/promises.ts";
 
 /** Maximum time for the instances to start, and for each answer, unless `--timeout` is given. */
-const FOUND_TIMEOUT_MS = 60_000;
+const BOOTSTRAP_TIMEOUT_MS = 60_000;
 
 /** Time in milliseconds between two attempts while the instances start. */
 const RETRY_MS = 500;
@@ -45,13 +45,13 @@ const RETRY_MS = 500;
 /** Reads the backup from its beginning. */
 type ReadBackup = () => Promise<CapturedState>;
 
-type FolderFlags = ClientFlags & Pick<Founder, "clusterId"> & Partial<Founder>;
+type FolderFlags = ClientFlags & Pick<FirstMember, "clusterId"> & Partial<FirstMember>;
 
-export function found(command: Command): void {
+export function bootstrap(command: Command): void {
   const choice = "run or pause the jobs and schedules of the backup; required if it has any";
-  asClient(command, `, and ${FOUND_TIMEOUT_MS} for this command`)
+  asClient(command, `, and ${BOOTSTRAP_TIMEOUT_MS} for this command`)
     .description(
-      `Founds a cluster. Run it once in the life of the cluster, on one machine, and never in a deployment script: after a loss of
+      `Bootstraps a cluster. Run it once in the life of the cluster, on one machine, and never in a deployment script: after a loss of
 all instances, it would silently start an empty cluster.
 
 With --backup, the cluster begins with the state of a backup, and fencing tokens keep rising. Stop all members of the old cluster
@@ -75,13 +75,13 @@ afterwards. For the first of several fixed members, also give --id and --address
     .action(async (name, { backup, jobs, data, ...flags }) => {
       if (name !== undefined && (data ?? flags.id ?? flags.address) === undefined) {
         if (backup !== undefined)
-          return withChecked(backup, jobs, (read) => foundAt(name, flags, read));
+          return withChecked(backup, jobs, (read) => bootstrapAt(name, flags, read));
         if (jobs !== undefined) throw new UsageError("--jobs needs --backup");
-        return foundAt(name, flags);
+        return bootstrapAt(name, flags);
       }
       if (name !== undefined || data === undefined || backup === undefined)
-        throw new UsageError("found needs either HOST:PORT, or --data and --backup");
-      return foundIn(data, backup, jobs, flags);
+        throw new UsageError("bootstrap needs either HOST:PORT, or --data and --backup");
+      return bootstrapIn(data, backup, jobs, flags);
     });
 }
 
@@ -102,7 +102,7 @@ function withChecked(
       );
     if (Date.now() < createdAt)
       printError(
-        "The clock of this machine is wrong, or was wrong when the backup was made. If it is behind, and you have restored the backup before, correct it and found the cluster again. Otherwise, fencing tokens can be lower than before.",
+        "The clock of this machine is wrong, or was wrong when the backup was made. If it is behind, and you have restored the backup before, correct it and bootstrap the cluster again. Otherwise, fencing tokens can be lower than before.",
       );
     // Another state machine has nothing to resume.
     const given = content === undefined && choice === "run" ? undefined : choice;
@@ -112,20 +112,22 @@ function withChecked(
   });
 }
 
-async function foundAt(name: string, flags: ClientFlags, read?: ReadBackup): Promise<void> {
-  const { credentials, timeoutMs } = clientSettings({ timeout: FOUND_TIMEOUT_MS, ...flags });
+async function bootstrapAt(name: string, flags: ClientFlags, read?: ReadBackup): Promise<void> {
+  const { credentials, timeoutMs } = clientSettings({ timeout: BOOTSTRAP_TIMEOUT_MS, ...flags });
   const [address = ""] = addresses("the address", name);
   const client = MemberClient.connect(address, { link: new TcpClientLink(credentials), timeoutMs });
   try {
     const members = await whenStarted(async () => {
       const state = await read?.();
       const backup = state && { ...state, chunks: withProgress(state.chunks, "sent") };
-      const founding = client.found({ backup });
-      return await (backup ? withSignsOfLife(founding, () => progressAt(client)) : founding);
+      const bootstrapping = client.bootstrap({ backup });
+      return await (backup
+        ? withSignsOfLife(bootstrapping, () => progressAt(client))
+        : bootstrapping);
     }, timeoutMs);
     const rows = members.map((member) => [member.id, member.address]);
     const table = tableWithHeadings(["INSTANCE", "ADDRESS"], rows);
-    const text = `${table}\n\nFounded a cluster of ${members.length} instances${read === undefined ? "" : " from the backup"}. From now on, it adds and replaces members by itself.`;
+    const text = `${table}\n\nBootstrapped a cluster of ${members.length} instances${read === undefined ? "" : " from the backup"}. From now on, it adds and replaces members by itself.`;
     print(flags.json ? JSON.stringify({ members }) : text);
   } finally {
     await client.close();
@@ -140,7 +142,7 @@ async function progressAt(client: MemberClient): Promise<readonly string[]> {
   return all.flatMap((each) => (each?.progress ? `${each.id} ${each.progress}` : []));
 }
 
-function foundIn(
+function bootstrapIn(
   folder: string,
   file: string,
   jobs: "run" | "pause" | undefined,
@@ -161,7 +163,9 @@ function foundIn(
       `${id} is the only member of a new cluster, with the data in ${folder}. Start it as before.`,
     );
     if (isAlone)
-      return print("It refuses to start with peers: for that, found it with --id and --address.");
+      return print(
+        "It refuses to start with peers: for that, bootstrap it with --id and --address.",
+      );
     print(`To add the other members, do not repeat this command. Instead:
   1. Move their old data away. Two members with old data would form the old cluster again.
   2. Start them with empty folders. List all members in the peers of each one, also of ${id}.
@@ -172,11 +176,11 @@ function foundIn(
 /** Writes the log to a subfolder first. After an interruption, the folder has no data, or a log without a guard, which no member accepts. */
 async function writeFolder(
   folder: string,
-  founder: Founder,
+  firstMember: FirstMember,
   isAlone: boolean,
   read: ReadBackup,
 ): Promise<void> {
-  const draft = join(folder, "quorate-found.incomplete");
+  const draft = join(folder, "quorate-bootstrap.incomplete");
   await createFolder(resolve(folder));
   const unlock =
     hasData(folder) || existsSync(join(folder, STATE)) ? undefined : lockFolder(folder);
@@ -186,7 +190,7 @@ async function writeFolder(
   }
   try {
     await rm(draft, { recursive: true, force: true });
-    await foundCluster(fileStorage(draft), founder, await read());
+    await bootstrapCluster(fileStorage(draft), firstMember, await read());
     if (isAlone) await writeFile(join(folder, ALONE), "", { mode: PRIVATE_FILE });
     else await rm(join(folder, ALONE), { force: true });
     for (const name of ["log", GUARD]) await rename(join(draft, name), join(folder, name));
