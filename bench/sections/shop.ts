@@ -168,7 +168,7 @@ export async function measureShopWatches(run: Run, clusters: Clusters): Promise<
   });
 }
 
-/** Two followers get the migration, one after the other. The first one checks all rows, and the second one lets the release come into force. */
+/** Two followers get the migration, one after the other. The first one checks all rows, and the second one lets the release become active. */
 export async function measureShopMigration(run: Run, clusters: Clusters): Promise<void> {
   const shop = { data: run.plan.data, orders: run.plan.orders ?? 1_000_000, isBrief: true };
   const load = { count: shop.orders, unit: "orders" };

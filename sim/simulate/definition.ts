@@ -113,7 +113,7 @@ export function definitionWorkload(
     try {
       await workload({ ...client, ...calls, propose } as never);
     } catch (error) {
-      // Unlike a fault, it is an answer. The last calls of a run must get one, whichever version is in force.
+      // Unlike a fault, it is an answer. The last calls of a run must get one, whichever version is active.
       if (!expected.has(raftErrorIn(error))) throw error;
     }
   };

@@ -40,7 +40,7 @@ export class SimulationError extends Error {
    * - `"workflow"`: outside of its steps, a workflow has an effect, uses the clock or randomness, or differs between attempts.
    * - `"determinism"`: two runs with the same seed differed. The message shows the first difference.
    * - `"effect"`: no call of `db`, `propose` or `read` was answered in any run, and no handler has returned. Or no command has changed
-   *   the state of a definition, or its new version never came into force.
+   *   the state of a definition, or its new version never became active.
    * - `"no-unexpected-stop"`, `"no-uncaught-error"`: a member stopped, or an error was not caught.
    * - `"same-state"`, `"faithful-snapshots"`, `"correct-results"`, `"applied-once"`, `"fresh-reads"`: a state machine, a snapshot or the result of a client is wrong.
    * - `"leader-elected"`, `"calls-answered"`, `"members-converge"`, `"stable-leader"`: the cluster makes no progress although all faults have ended.
@@ -129,7 +129,7 @@ const IMPURE =
 const HINTS_FOR_DEFINITIONS: typeof HINTS = {
   ...HINTS,
   "no-unexpected-stop":
-    "a member stops if its code lacks the version that is in force, or if its state cannot be stored",
+    "a member stops if its code lacks the active version, or if its state cannot be stored",
   "same-state": IMPURE,
   "faithful-snapshots": IMPURE,
   "correct-results": IMPURE,

@@ -189,7 +189,7 @@ async function runSeeds(own: CustomOptions, settings: Settings): Promise<Simulat
   if (settings.rollsOut && !hasSwitched && settings.runs > 1)
     throw withoutEffect(
       summary,
-      "the new version never came into force, so it was not tested: raise durationMs",
+      "the new version never became active, so it was not tested: raise durationMs",
     );
   return summary;
 }

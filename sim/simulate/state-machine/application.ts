@@ -209,7 +209,7 @@ function payloadOf(machine: ExtendedMachine, command: Uint8Array | NamedCall): U
   const inner = innerOf(machine) as Machine;
   // `replicate` waits here, and the simulated client retries.
   if (inner.header.version === 0 && inner.versions.size > 1)
-    throw rejection("RAFT_NOT_LEADER", "this member does not know the version in force yet");
+    throw rejection("RAFT_NOT_LEADER", "this member does not know the active version yet");
   return Buffer.from(inner.parse(command.name, command.input));
 }
 

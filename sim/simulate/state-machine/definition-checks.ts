@@ -32,7 +32,7 @@ export function stateText(outer: ExtendedMachine): string {
 }
 
 export class DefinitionChecks {
-  /** The highest version that is in force on a member. */
+  /** The highest version that is active on a member. */
   version = 0;
   /** Whether a command has changed the state. */
   hasChanged = false;

@@ -93,7 +93,7 @@ async function failFollower(drill: Drill): Promise<void> {
   await drill.agree(`${situation}, and no client has written since: `);
   await scheduler.run(scheduler.nowUs + 1000 * options.electionTimeoutMs);
 
-  // A crash or a restart changes the shares of the releases. If another one comes into force, the leader hands over.
+  // A crash or a restart changes the shares of the releases. If another one becomes active, the leader hands over.
   const releaseAt = (slot: number) => simulation.processes[slot]?.release;
   const successor = simulation.leader() ?? follower;
   const isProtected = options.preVote && options.checkQuorum;

@@ -299,7 +299,7 @@ export class Operator {
     if (process?.node !== undefined && !process.isForeign && !this.isUsable(slot)) this.renew(slot);
   }
 
-  /** Whether a configuration that may be in force now, or the end of its change, lists this member. */
+  /** Whether a configuration that may be active now, or the end of its change, lists this member. */
   isInvolved(id: NodeId): boolean {
     return this.#world
       .ghost()

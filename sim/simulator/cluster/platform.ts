@@ -187,7 +187,7 @@ export class Platform {
     return node !== undefined;
   }
 
-  /** Whether the remaining disks are a quorum of each configuration that may come into force. */
+  /** Whether the remaining disks are a quorum of each configuration that may become active. */
   hasQuorum(without?: SimProcess): boolean {
     const ids = new Set(this.instances.map((each) => each !== without && this.idOf(each)));
     return this.#ghost.openConfigurations.every((each) => isQuorum(each, (id) => ids.has(id)));

@@ -59,7 +59,7 @@ export async function settleMembers(
   if (leaderState(simulation)?.leadership?.transfer !== undefined)
     await scheduler.run(scheduler.nowUs + 2 * timeoutUs(simulation));
   const rng = new Rng(schedule.seed, "last change");
-  const settled = inForce(simulation);
+  const settled = activeIn(simulation);
   const former =
     settled === undefined ? [] : membersOf(settled).map(({ id }) => slotOf(simulation, id));
   // A member that was removed just now may still run.
@@ -74,7 +74,7 @@ export async function settleMembers(
   if (operator.change(voters, learners, 1)) await checkChangeEnds(simulation, { voters, learners });
   if (safety.violation !== undefined) return [];
 
-  const configuration = inForce(simulation);
+  const configuration = activeIn(simulation);
   const members = configuration === undefined ? [] : membersOf(configuration);
   const core = members
     .filter(({ id }) => simulation.isSound(id))
@@ -163,11 +163,11 @@ async function checkChangeEnds(
   for (let turn = 0; turn < CHANGE_WITHIN; turn += 1) {
     if (await scheduler.run(scheduler.nowUs + timeoutUs(simulation), isOver)) break;
     if (safety.violation !== undefined) return;
-    const change = inForce(simulation)?.change;
+    const change = activeIn(simulation)?.change;
     const isLost = change?.add.some(({ member }) => !simulation.isSound(member.id)) === true;
     if (change?.state === "pending" && isLost) operator.cancel();
   }
-  const configuration = inForce(simulation);
+  const configuration = activeIn(simulation);
   const isWanted = (["voters", "learners"] as const).every((role) => {
     if (wanted === undefined) return true;
     const slots = configuration?.[role].map(({ id }) => slotOf(simulation, id));
@@ -213,7 +213,7 @@ function leaderState(simulation: Simulation): Readonly<RaftState> | undefined {
   return slot === undefined ? undefined : simulation.processes[slot]?.node?.state;
 }
 
-function inForce(simulation: Simulation): Configuration | undefined {
+function activeIn(simulation: Simulation): Configuration | undefined {
   return leaderState(simulation)?.configurations.at(-1)?.configuration;
 }
 
@@ -225,7 +225,7 @@ function timeoutUs({ schedule }: Simulation): number {
   return 2 * (schedule.raft.electionTimeoutMs ?? 500) * 1000;
 }
 
-/** Chooses members without which every configuration that may be in force still has a quorum. */
+/** Chooses members without which every configuration that may be active still has a quorum. */
 function spareNodes(simulation: Simulation, open: readonly Configuration[]): readonly number[] {
   const ids = new Set(open.flatMap((each) => membersOf(each).map(({ id }) => id)));
   const sound = [...ids].filter((id) => simulation.isSound(id));

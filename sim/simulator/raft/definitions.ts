@@ -185,7 +185,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
         for (const [replica, seen] of this.#seen)
           if (machines.includes(replica.machine)) this.#checkRest(replica, seen);
         if (able.length === nodes && machines.some(({ version }) => version !== 2))
-          this.#report("members-converge", "all members have version 2, but it is not in force");
+          this.#report("members-converge", "all members have version 2, but it is not active");
       },
     };
   }

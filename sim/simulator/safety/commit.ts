@@ -13,7 +13,7 @@ import { checkEnoughVoters, checkMembersCommitted } from "./members.ts";
 
 /**
  * Checks the entries that a node has newly committed. `before` is its previous commit index, and `former` the configuration that
- * was in force before this turn: the node may have appended the next one after the commit.
+ * was active before this turn: the node may have appended the next one after the commit.
  */
 export function checkCommit(
   ghost: Ghost,
@@ -68,8 +68,8 @@ function commitFirst(
     );
     return false;
   }
-  const inForce = [configurationIn(state), former];
-  if (!inForce.some((each) => isOnQuorum(ghost, each, index, term))) {
+  const active = [configurationIn(state), former];
+  if (!active.some((each) => isOnQuorum(ghost, each, index, term))) {
     ghost.report(
       "commit-rule",
       `${view.id} committed entry ${idText(entry)}, which is not on the disks of a majority`,
@@ -107,7 +107,7 @@ export function checkStillDurable(ghost: Ghost, view: NodeView, from: LogIndex):
 
 /**
  * Whether no quorum can elect a leader without the entry. In a joint configuration, a majority of one set is enough for that: the
- * last configuration may already be in force for the commit.
+ * last configuration may already be the active one for the commit.
  */
 function isSafe(
   ghost: Ghost,

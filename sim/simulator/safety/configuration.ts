@@ -25,7 +25,7 @@ import type { LogMirror } from "./log-mirror.ts";
 type Terms = Pick<LogMirror, "termAt">;
 
 /** Checks a node's configuration after its log or its snapshot has changed. */
-export function checkConfigurationInForce(
+export function checkActiveConfiguration(
   ghost: Ghost,
   view: NodeView,
   state: Readonly<RaftState>,
@@ -38,7 +38,7 @@ export function checkConfigurationInForce(
     return ghost.report("valid-configuration", text, view.slot);
   }
   const { lastIncluded, configuration } = state.snapshot;
-  // An earlier configuration is in force again after a truncation, and decides who may be elected.
+  // An earlier configuration is active again after a truncation, and decides who may be elected.
   const logged = ghost.configurations.filter(
     ({ index, term }) => index > lastIncluded.index && terms.termAt(index) === term,
   );

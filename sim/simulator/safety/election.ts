@@ -10,7 +10,7 @@ import { configurationIn, idText, isQuorum, type Ghost, type NodeView } from "./
 import type { LogMirror } from "./log-mirror.ts";
 
 /**
- * Checks a node that has become the leader of its current term. `former` is the configuration that was in force before this turn:
+ * Checks a node that has become the leader of its current term. `former` is the configuration that was active before this turn:
  * the node may have appended the next one after the election.
  */
 export function checkElection(

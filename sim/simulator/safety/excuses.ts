@@ -36,7 +36,7 @@ export const EXCUSES = {
   failedDisk: ["failed disk"],
   /** A tour has not seen its events in time. */
   lateTour: ["fault"],
-  /** A leader hands over in a drill, because a crash has brought another release into force. */
+  /** A leader hands over in a drill, because a crash has activated another release. */
   otherRelease: [],
   /** The checks of a cluster at rest are left out, because a call has not ended. */
   openCall: [],

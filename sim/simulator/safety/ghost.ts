@@ -102,7 +102,7 @@ export class Ghost {
     return this.golden.configuration ?? first?.configuration;
   }
 
-  /** The configurations that may be in force: the last committed one, and all later ones that were in a log. */
+  /** The configurations that may be active: the last committed one, and all later ones that were in a log. */
   get openConfigurations(): readonly Configuration[] {
     const { configuration, golden, configurations } = this;
     const later = configurations.filter(({ index }) => index > golden.lastIndex);

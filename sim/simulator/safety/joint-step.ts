@@ -21,7 +21,7 @@ export class JointStepChecks {
   readonly #heardAt = new Map<NodeId, number>();
   #now = -Infinity;
   #term: Term = 0;
-  /** Whether the configuration in force was joint after the last turn. */
+  /** Whether the active configuration was joint after the last turn. */
   #isJoint = false;
 
   constructor(ghost: Ghost, view: NodeView) {

@@ -11,7 +11,7 @@ import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 import { AuthorityChecks } from "./authority.ts";
 import { checkCommit } from "./commit.ts";
-import { checkConfigurationInForce, checkSnapshotConfiguration } from "./configuration.ts";
+import { checkActiveConfiguration, checkSnapshotConfiguration } from "./configuration.ts";
 import { checkCandidate, checkElection, checkVotesSoFar } from "./election.ts";
 import { configurationIn, countsFor, type Ghost, type NodeView } from "./ghost.ts";
 import { JointStepChecks } from "./joint-step.ts";
@@ -44,7 +44,7 @@ export class NodeObserver {
   readonly #mirror: LogMirror;
   readonly #authority: AuthorityChecks;
   readonly #jointStep: JointStepChecks;
-  /** The configuration in force after the last turn. */
+  /** The active configuration after the last turn. */
   #configuration: Configuration;
   #configurationIndex: LogIndex = 0;
   readonly #match = new Map<NodeId, LogIndex>();
@@ -76,7 +76,7 @@ export class NodeObserver {
     this.#term = state.currentTerm;
     this.#configuration = configurationIn(state);
     this.#checkRecovery(state);
-    checkConfigurationInForce(ghost, view, state, this.#mirror);
+    checkActiveConfiguration(ghost, view, state, this.#mirror);
     this.look(state);
   }
 
@@ -124,7 +124,7 @@ export class NodeObserver {
       );
       if (change.truncatedFrom !== undefined)
         this.#events.onTruncate(this.#view.slot, change.truncatedFrom);
-      checkConfigurationInForce(this.#ghost, this.#view, state, this.#mirror);
+      checkActiveConfiguration(this.#ghost, this.#view, state, this.#mirror);
       const first = change.appended[0];
       if (first !== undefined) this.#events.onAppend(this.#view.slot, first.index, state);
     }
@@ -197,7 +197,7 @@ export class NodeObserver {
           "log-without-gaps",
           `compacted its log up to ${compacted.index}, but its snapshot ends at ${snapshot}`,
         );
-      checkConfigurationInForce(this.#ghost, this.#view, state, this.#mirror);
+      checkActiveConfiguration(this.#ghost, this.#view, state, this.#mirror);
       checkSnapshotConfiguration(this.#ghost, this.#view, state.snapshot);
       const isInstalled = snapshot > state.lastApplied;
       if (isInstalled && this.#configurationIndex > snapshot) this.#events.onConfigurationDropped();

@@ -151,11 +151,11 @@ function bestOf({ golden }: Ghost, left: readonly Remains[]): readonly Remains[]
 }
 
 function canWin(candidate: Remains, left: readonly Remains[]): boolean {
-  const inForce = candidate.configurations.at(-1);
+  const active = candidate.configurations.at(-1);
   const grants = (other: Remains): boolean =>
     isAtLeast(candidate.last, isVoter(other) ? other.last : other.known);
   const votes = (id: NodeId): boolean => left.some((each) => each.view.id === id && grants(each));
-  return isVoter(candidate) && inForce !== undefined && isQuorum(inForce, votes);
+  return isVoter(candidate) && active !== undefined && isQuorum(active, votes);
 }
 
 function isVoter({ view, configurations }: Remains): boolean {

@@ -116,7 +116,7 @@ function votersText({ voters, votersOutgoing }: Configuration): string {
   return JSON.stringify([voters, votersOutgoing]);
 }
 
-/** Returns the configurations that were in force during a move, oldest first. */
+/** Returns the configurations that were active during a move, oldest first. */
 function configurationsDuring(before: Server, after: Server): readonly LoggedConfiguration[] {
   const first = before.state.configurations.at(-1)?.index ?? 0;
   return after.state.configurations.filter(({ index }) => index >= first);
@@ -156,9 +156,9 @@ function checkElected(servers: readonly Server[], { leaders, golden }: Past, lea
         currentTerm > term || (currentTerm === term && votedFor === leader.id),
     );
   const first = leadership?.firstIndex ?? 0;
-  const inForce = configurations.findLast(({ index }) => index < first)?.configuration;
+  const active = configurations.findLast(({ index }) => index < first)?.configuration;
   must(
-    inForce !== undefined && isQuorum(inForce, voted),
+    active !== undefined && isQuorum(active, voted),
     "elected-by-quorum",
     () => `${leader.id} leads term ${term} without the votes of a majority`,
   );

@@ -1,7 +1,7 @@
 /**
  * Membership changes on the leader (section 6; thesis, chapter 4).
  *
- * The log says which change is in progress and which of its configurations is in force (`nextConfiguration`). At the end of each turn the
+ * The log says which change is in progress and which of its configurations is active (`nextConfiguration`). At the end of each turn the
  * leader appends the next configuration if there is no obstacle. A later leader does the same, so a change that has begun always ends. Only
  * the round in which new voters catch up is not in the log.
  */
@@ -192,7 +192,7 @@ function startRound(state: RaftState, leadership: Leadership): void {
   leadership.catchUp = { startedAt: state.now, upTo: state.log.lastIndex, heard: new Set() };
 }
 
-/** Appends a configuration, which is in force at once (section 6), and updates the state that depends on it. */
+/** Appends a configuration, which is active at once (section 6), and updates the state that depends on it. */
 function appendConfiguration(
   state: RaftState,
   leadership: Leadership,

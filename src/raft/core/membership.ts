@@ -1,6 +1,6 @@
 /**
- * Configurations in the log and the roles of their members (section 6). The last configuration in the log is in force,
- * committed or not. If a truncation removes it, the one before it is in force again.
+ * Configurations in the log and the roles of their members (section 6). The last configuration in the log is active,
+ * committed or not. If a truncation removes it, the one before it is active again.
  */
 
 import { assert } from "./assert.ts";
@@ -16,12 +16,12 @@ import type {
 /** The last configuration at or below the snapshot and all later ones, in ascending order of index. Never empty. */
 export type Configurations = readonly LoggedConfiguration[];
 
-/** Returns the configuration in force. */
+/** Returns the active configuration. */
 export function activeConfiguration(configurations: Configurations): Configuration {
   return latest(configurations).configuration;
 }
 
-/** Whether the configuration in force is committed. */
+/** Whether the active configuration is committed. */
 export function isLastCommitted(configurations: Configurations, commitIndex: LogIndex): boolean {
   return latest(configurations).index <= commitIndex;
 }
@@ -190,7 +190,7 @@ export function has(members: readonly Member[], id: NodeId): boolean {
   return members.some((member) => member.id === id);
 }
 
-/** Returns the configuration in force with the index of its entry. */
+/** Returns the active configuration with the index of its entry. */
 export function latest(configurations: Configurations): LoggedConfiguration {
   const last = configurations.at(-1);
   assert(last !== undefined, "there is always a configuration");

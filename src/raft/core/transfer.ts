@@ -131,7 +131,7 @@ export function successorOf(
 export function onTimeoutNow(state: RaftState, message: TimeoutNow): void {
   assert(message.term === state.currentTerm, "the message has the current term");
   if (state.role === "leader" || !mayCampaign(state)) return;
-  // Stricter than `mayCampaign`: this server must be a voter of the configuration in force.
+  // Stricter than `mayCampaign`: this server must be a voter of the active configuration.
   if (!isVoter(configurationOf(state), state.options.id)) return;
 
   campaign(state, true);

@@ -137,7 +137,7 @@ export interface SnapshotMeta {
   readonly lastIncluded: EntryId;
   /** Cluster time of the last included entry, in milliseconds. */
   readonly time: number;
-  /** The configuration in force at `lastIncluded`. It may be a joint configuration. */
+  /** The active configuration at `lastIncluded`. It may be a joint configuration. */
   readonly configuration: LoggedConfiguration;
 }
 

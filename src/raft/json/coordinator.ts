@@ -1,5 +1,5 @@
 /**
- * Makes the decisions that depend on the code of all members: which exceptions count, and when the next version comes into force. Each member
+ * Makes the decisions that depend on the code of all members: which exceptions count, and when the next version becomes active. Each member
  * reports to the leader outside of the log, and the leader writes a `Decision` to the log. The same reports let members take turns with long
  * snapshots.
  *
@@ -76,7 +76,7 @@ const REST = 9;
 const MAX_REST_MS = 10_000;
 
 export class Coordinator implements Supervised, Announcer {
-  /** The highest version that this member wants in force. */
+  /** The highest version that this member wants to activate. */
   readonly wanted: number;
   readonly #machine: Machine;
   readonly #acceptFailure: string | undefined;
@@ -198,7 +198,7 @@ export class Coordinator implements Supervised, Announcer {
     const { version, newest } = this.#machine;
     const [next, waitsFor] = this.#notice.next ?? [];
     if (this.doubt !== undefined) return this.doubt;
-    const start = `version ${version} is in force, and version ${version + 1}`;
+    const start = `version ${version} is active, and version ${version + 1}`;
     const isHeld = version >= this.wanted && version < newest;
     const release = isHeld
       ? `${start} is held back by maxVersion`

@@ -27,7 +27,7 @@ export interface CommandInfo {
   readonly term: number;
   /** Time of the cluster in milliseconds. It is no date: it never goes back, and stands still without a leader. */
   readonly time: number;
-  /** The version in force. */
+  /** The active version. */
   readonly version: number;
 }
 
@@ -68,13 +68,13 @@ export interface Definition<State extends object, Commands, Previous = never> {
       ) => NoInfer<unknown extends Commands ? [string, unknown?] : Call<Commands>> | undefined)
     | undefined;
   /**
-   * Raise it by one if you add a field, or add, remove or change a command. One log entry puts it in force, as soon as all members have it.
+   * Raise it by one if you add a field, or add, remove or change a command. One log entry activates it, as soon as all members have it.
    * A new cluster begins with it, or with `maxVersion`. Default 1. The model is the machine version of RabbitMQ's ra.
    */
   readonly version?: number | undefined;
   /**
    * The definition of the version before. Its functions run until the switch, so the new ones never meet an old state. You can remove it
-   * afterwards. A member that lacks the version in force stops with `RAFT_FORMAT_VERSION`.
+   * afterwards. A member that lacks the active version stops with `RAFT_FORMAT_VERSION`.
    */
   readonly previous?: Previous | undefined;
   /**
@@ -306,7 +306,7 @@ export interface Version extends Omit<AnyDefinition, "commands"> {
 
 /** The part of a version that the log records. All members must agree on it. @internal */
 export interface Outline {
-  /** The version in force, or 0 before the first one. */
+  /** The active version, or 0 before the first one. */
   readonly version: number;
   /** The top-level fields of `initial`, and the names of the commands. */
   readonly fields: readonly string[];
@@ -338,7 +338,7 @@ export function assertFits(code: Version, { version, fields, names }: Outline): 
     field === undefined
       ? `${added === undefined ? "removes" : "adds"} the command ${JSON.stringify(added ?? removed)}`
       : `adds the field ${JSON.stringify(field)}`;
-  const text = `version ${version} of "${code.name}" is in force, and this code ${change} under the same number. Set version: ${version + 1}, and pass the old definition as previous. While you develop, you can start with another folder instead, through data or QUORATE_DATA`;
+  const text = `version ${version} of "${code.name}" is active, and this code ${change} under the same number. Set version: ${version + 1}, and pass the old definition as previous. While you develop, you can start with another folder instead, through data or QUORATE_DATA`;
   throw new RaftError("RAFT_FORMAT_VERSION", text);
 }
 

@@ -22,7 +22,7 @@ import type { ExtendedMachine } from "../interfaces/extension.ts";
 
 /** The state machine of a definition. It accepts the bytes of `jsonCommand` for its own commands, each with its own result. */
 type JsonState<Commands, Query, Answer> = {
-  /** Returns the version in force, as far as this member has applied the log. */
+  /** Returns the active version, as far as this member has applied the log. */
   version(): number;
   query(query: Query): Answer;
 } & StateMachine<

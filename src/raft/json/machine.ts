@@ -97,7 +97,7 @@ export class Machine {
   failedUpgrade: string | undefined;
   /** Gets the results for which their batch has no room, and the keys that stand for them there. */
   keep: ((sender: string, key: string, result: string) => void) | undefined;
-  /** Gets each version that comes into force, or arrives in a snapshot. */
+  /** Gets each version that becomes active, or arrives in a snapshot. */
   onVersion: ((outline: Outline) => void) | undefined;
   watermark: Watermark | undefined;
   readonly #bounds: Bounds;
@@ -126,7 +126,7 @@ export class Machine {
     return this.header.version || this.newest;
   }
 
-  /** The definition in force. */
+  /** The active definition. */
   get definition(): Version {
     return this.versions.get(this.version) as Version;
   }
@@ -144,7 +144,7 @@ export class Machine {
 
   /**
    * Returns the payload of a call, with the output of its schema. Throws `RAFT_INVALID_COMMAND`, or `RAFT_OTHER_RELEASE` if no version from
-   * the present one on has this name. Only the log can tell whether a later version is in force.
+   * the present one on has this name. Only the log can tell whether a later version is active.
    */
   parse(name: string, input: unknown): string {
     let command = this.definition.commands.get(name);
@@ -406,7 +406,7 @@ export class Machine {
     if (next !== undefined) {
       this.#enter(decision, next);
       this.snapshotThrough = entry.index;
-      state.host?.logger.info(`version ${version} is in force`);
+      state.host?.logger.info(`version ${version} is active`);
     }
     this.#endEntry(entry);
   }
@@ -450,7 +450,7 @@ export class Machine {
   }
 
   #lacks(name: string): string {
-    return `version ${this.version} is in force, and has no command ${JSON.stringify(name.slice(0, 128))}`;
+    return `version ${this.version} is active, and has no command ${JSON.stringify(name.slice(0, 128))}`;
   }
 }
 

@@ -53,7 +53,7 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
    *
    * - the `Refusal` of the command, or `RAFT_APPLY_FAILED` after any other exception;
    * - `RAFT_INVALID_COMMAND` if the input cannot be stored or does not fit its schema;
-   * - `RAFT_OTHER_RELEASE` if the version in force has no such command. It then has no effect.
+   * - `RAFT_OTHER_RELEASE` if the active version has no such command. It then has no effect.
    */
   propose<Name extends keyof Commands & string>(
     this: void,
@@ -84,9 +84,9 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
     select?: Select<State, Answer>,
     options?: Pick<CallOptions, "signal">,
   ): AsyncIterableIterator<Answer>;
-  /** Resolves with the version in force. Rejects like `read`. */
+  /** Resolves with the active version. Rejects like `read`. */
   version(this: void, options?: CallOptions): Promise<number>;
-  /** Resolves when this version or a later one is in force. Waits and rejects like `ready`, and with `RAFT_INVALID_OPTION` for a version above the definition's. */
+  /** Resolves when this version or a later one is active. Waits and rejects like `ready`, and with `RAFT_INVALID_OPTION` for a version above the definition's. */
   waitForVersion(this: void, version: number, options?: CallOptions): Promise<void>;
 }
 
@@ -102,7 +102,7 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
  *
  * Resolves when the member has started, which can be before the cluster has a leader. Rejects with `RAFT_INVALID_OPTION`,
  * `RAFT_DATA_IN_USE`, `RAFT_WRONG_CLUSTER` if the folder does not fit `name` or `peers`, `RAFT_FORMAT_VERSION` if the definition has
- * other fields or commands than the version in force, `RAFT_CHANGE_UNSAFE` if a cluster of one has an empty `storage` and a log in its
+ * other fields or commands than the active version, `RAFT_CHANGE_UNSAFE` if a cluster of one has an empty `storage` and a log in its
  * data folder, or like `RaftNode.start`.
  */
 export function replicate<State extends object, Commands, Schemas, Previous = never>(

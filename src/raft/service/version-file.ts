@@ -1,5 +1,5 @@
 /**
- * Keeps the fields and commands of the version in force in the file `log/version`. So `replicate` can refuse other code before it changes
+ * Keeps the fields and commands of the active version in the file `log/version`. So `replicate` can refuse other code before it changes
  * the folder. The log has the same facts, and stops a member with such code if the file is missing or old.
  */
 

@@ -421,7 +421,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Waits until the code of this instance is in force, and its indexes and migrations are complete. A release that only has more commands counts, too. A
+   * Waits until the code of this instance is active, and its indexes and migrations are complete. A release that only has more commands counts, too. A
    * client without a member waits for all instances that respond. Do not await this before your service says ready, because the rollout
    * must go on first. The call has no time limit by default. Rejects like a read.
    */
@@ -429,7 +429,7 @@ export class Client implements AsyncDisposable {
     return waitForRelease(this.#store, "", options);
   }
 
-  /** Lists the release in force, and then the other releases that instances have. Rejects like a read. */
+  /** Lists the active release, and then the other releases that instances have. Rejects like a read. */
   async listReleases(options?: CallOptions): Promise<readonly ReleaseInfo[]> {
     return (await this.#store.ask({ type: "releases" }, options)).answer.releases;
   }

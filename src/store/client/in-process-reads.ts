@@ -73,7 +73,7 @@ export class InProcessReads implements Shortcuts {
   #wasLight = false;
   #directPausedUntil = -Infinity;
   /** The last value of `RELEASE_KEY`, as text and parsed. */
-  #inForce: { readonly text: string; readonly record: ReleaseRecord } | undefined;
+  #active: { readonly text: string; readonly record: ReleaseRecord } | undefined;
 
   /** Takes over the reads of this client. */
   constructor(client: Client) {
@@ -304,9 +304,9 @@ export class InProcessReads implements Shortcuts {
     // An interruption would reject each promise that the query has started, and one that it has not awaited yet would end the process.
     if (types.isAsyncFunction(query) || this.#asynchronous.has(query)) return undefined;
     if (!member.hasReadLease(now)) return undefined;
-    const inForce = member.kept(RELEASE_KEY);
-    if (inForce === undefined || !member.isCurrent(inForce, now)) return RELEASE_KEY;
-    if (!mayAnswer(this.#recordIn(inForce.value as string), machine, call.name)) return undefined;
+    const active = member.kept(RELEASE_KEY);
+    if (active === undefined || !member.isCurrent(active, now)) return RELEASE_KEY;
+    if (!mayAnswer(this.#recordIn(active.value as string), machine, call.name)) return undefined;
     let readsLeft = this.#store.bounds.ownReads;
     // The query can catch the interruption.
     let end: { readonly run: Run } | undefined;
@@ -348,9 +348,9 @@ export class InProcessReads implements Shortcuts {
 
   /** Parses the value of `RELEASE_KEY`. */
   #recordIn(text: string): ReleaseRecord {
-    if (text !== this.#inForce?.text)
-      this.#inForce = { text, record: JSON.parse(text) as ReleaseRecord };
-    return this.#inForce.record;
+    if (text !== this.#active?.text)
+      this.#active = { text, record: JSON.parse(text) as ReleaseRecord };
+    return this.#active.record;
   }
 
   #deadlineOf({ timeoutMs = this.#calls.settings.timeoutMs }: ReadOptions, now: number): number {

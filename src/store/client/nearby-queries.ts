@@ -1,7 +1,7 @@
 /**
  * Sends the queries of machines to the caller's own member, over a connection of its own, because the client's other calls stay with the
  * leader. So each instance serves its own queries. With `embed`, a machine is deployed together with its callers, so that member also has
- * the queries that the release in force lacks.
+ * the queries that the active release lacks.
  */
 
 import type { Accept, Calls } from "../../raft/client/calls.ts";

@@ -13,7 +13,7 @@ export async function measureTables(
   { tables, keys, releases }: StoreState,
   given: readonly string[],
 ): Promise<SizeInfo[]> {
-  const declared = new Set(releases.record.inForce?.tables.map(({ prefix }) => prefix));
+  const declared = new Set(releases.record.active?.tables.map(({ prefix }) => prefix));
   const prefixes = new Set([...declared, ...given]);
   const borders = ["", ...prefixes, ...[...prefixes].map(endOfPrefix)].toSorted();
   const byPrefix = new Map<string, Size>();

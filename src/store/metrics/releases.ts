@@ -15,7 +15,7 @@ export async function readReleaseMetrics(member: Pick<RaftNode, "read">): Promis
   );
   for (const release of (await ask({ type: "releases" })).releases)
     for (const state of ["starting", "held", "ready", "silent"]) {
-      const labels = { release: release.id, in_force: String(release.isInForce), state };
+      const labels = { release: release.id, active: String(release.isActive), state };
       instances.set(labels, release.instances.filter((each) => each.state === state).length);
     }
   const passed = new Metric(

@@ -68,7 +68,7 @@ const result = resultOf<Bare<"ok">>();
 
 /** Only the leader sends these commands. Each one has no effect if its work is done already. */
 export const indexCommands = {
-  /** Adds these indexes or changes their settings, if this `release` is still in force. */
+  /** Adds these indexes or changes their settings, if this `release` is still active. */
   "declare-indexes": command({
     fields: { indexes: declarationsRule, release: optional(entryRule) },
     ...OF_LEADER,
@@ -137,7 +137,7 @@ export interface IndexInfo {
   readonly state: "building" | "ready" | "dropping";
   /** Whether a migration of its table has yet to give the rows their values in this index. */
   readonly awaitsMigration: boolean;
-  /** Whether it refuses duplicates and long strings. It does while the release in force or a ready instance declares it. */
+  /** Whether it refuses duplicates and long strings. It does while the active release or a ready instance declares it. */
   readonly isEnforced: boolean;
   /** Number of rows that the build has passed. */
   readonly rows: number;

@@ -62,7 +62,7 @@ export type MachineAnswer =
 
 /** The size of a table, an index, a queue, or of keys outside of machines. */
 export interface SizeInfo {
-  /** An undeclared table has rows, but the release in force lacks it. */
+  /** An undeclared table has rows, but the active release lacks it. */
   readonly kind: "table" | "undeclared table" | "index" | "queue" | "keys";
   /** Such as `shop.orders`, or `sessions/*` for keys. `*` stands for all other keys. */
   readonly name: string;

@@ -1,6 +1,6 @@
 /**
  * A release describes the code of an instance: the names of its commands, queries, tables and migrations, its indexes and its versions.
- * One release is in force, and only it runs commands. `member/releases/plan.ts` says which one.
+ * One release is active, and only it runs commands. `member/releases/plan.ts` says which one.
  *
  * Schemas and the bodies of functions are no part of it. Schema libraries cannot describe all of a schema, and a bundler changes the text
  * of a function without changing its meaning.
@@ -55,14 +55,14 @@ export type { BegunMigration };
 
 /** The part of the replicated state that describes releases. */
 export interface ReleaseRecord {
-  readonly inForce?: Release | undefined;
+  readonly active?: Release | undefined;
   /** The term of the last leader that has run this release. */
   readonly term?: number | undefined;
   /** From the check of the instance that has started last. */
   readonly schemas?: readonly SchemaNote[] | undefined;
   /** Oldest first. */
   readonly begun: readonly BegunMigration[];
-  /** The last release whose instances fell silent while it was in force, and the cluster time of that end and of the one before. */
+  /** The last release whose instances fell silent while it was active, and the cluster time of that end and of the one before. */
   readonly lost?:
     { readonly id: string; readonly time: number; readonly before?: number } | undefined;
 }
@@ -94,7 +94,7 @@ const step = {
 
 export const releaseCommands = {
   /**
-   * Brings a release into force, with its indexes and its new migrations. Has no effect unless the release `after` is in force, or if the
+   * Activates a release, with its indexes and its new migrations. Has no effect unless the release `after` is active, or if the
    * release lacks a migration that has begun. `isLost` says that the instances of `after` have fallen silent.
    */
   "begin-release": command({
@@ -121,7 +121,7 @@ export const releaseCommands = {
     whenDiskIsFull: "refuse",
   }),
   /**
-   * Says that a leader runs the release in force, and replaces the notes on the `schemas`. The code of a new leader can differ, so the jobs
+   * Says that a leader runs the active release, and replaces the notes on the `schemas`. The code of a new leader can differ, so the jobs
    * run again that a row has parked.
    */
   "take-over": command({
@@ -150,14 +150,14 @@ export const releaseQueries = {
   releases: { waitFor: optional(textUpTo(256)) },
 };
 
-/** A release that is in force, or that an instance has. */
+/** A release that is active, or that an instance has. */
 export interface ReleaseInfo {
   /** A hash of the names in the code, of its indexes and of its versions. */
   readonly id: string;
-  readonly isInForce: boolean;
+  readonly isActive: boolean;
   /** The `version` of a machine is `""` if it declares none. */
   readonly machines: readonly { readonly name: string; readonly version: string }[];
-  /** The differences to the release in force, such as `"adds the command shop.refund"`. */
+  /** The differences to the active release, such as `"adds the command shop.refund"`. */
   readonly changes: readonly string[];
   readonly instances: readonly {
     readonly id: string;
@@ -263,16 +263,16 @@ export function migrationMarkOf({ machines, tables }: Release): string {
   return machines.map(({ name }) => `${name}/${crc32(migrationsOf(name).join())}`).join(" ");
 }
 
-/** Returns whether this code may answer a query: it can read all rows, and the release in force has no other version of the query. */
+/** Returns whether this code may answer a query: it can read all rows, and the active release has no other version of the query. */
 export function mayAnswer(
-  { inForce, begun }: ReleaseRecord,
+  { active, begun }: ReleaseRecord,
   machine: Machine,
   name: string,
 ): boolean {
   if (begun.length > 0 && missingIn(tablesOf(machine), begun) !== undefined) return false;
-  const { version = "" } = inForce?.machines.find((each) => each.name === machine.name) ?? {};
+  const { version = "" } = active?.machines.find((each) => each.name === machine.name) ?? {};
   if (version === (machine.version ?? "")) return true;
-  return inForce?.queries.includes(callName({ machine: machine.name, name })) === false;
+  return active?.queries.includes(callName({ machine: machine.name, name })) === false;
 }
 
 function tablesOf(machine: Machine): Release["tables"] {

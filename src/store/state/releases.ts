@@ -1,4 +1,4 @@
-/** The release in force, and the migrations that have begun. `member/releases/plan.ts` decides when another release follows. */
+/** The active release, and the migrations that have begun. `member/releases/plan.ts` decides when another release follows. */
 
 import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
 import type { StoreCommand } from "../protocol/commands.ts";
@@ -51,22 +51,22 @@ export class Releases {
   load(): void {
     this.record = this.#table.get(KEY) ?? { begun: [] };
     this.passes = this.#passes.get(KEY) ?? [];
-    this.#marks = this.record.inForce ? migrationMarkOf(this.record.inForce).split(" ") : [];
+    this.#marks = this.record.active ? migrationMarkOf(this.record.active).split(" ") : [];
     this.#byTable.clear();
     for (const each of this.record.begun)
       this.#byTable.set(each.prefix, [...(this.begunFor(each.prefix) ?? []), each]);
   }
 
-  /** Brings a release into force, if it may follow the present one. Returns whether it has done so. */
+  /** Activates a release, if it may follow the present one. Returns whether it has done so. */
   begin(
     { release, after, isLost }: StoreCommand<"begin-release">,
     { index, time }: Moment,
   ): boolean {
-    const { inForce, begun, lost, schemas } = this.record;
-    if (after !== inForce?.id || missingIn(release.tables, begun) !== undefined) return false;
+    const { active, begun, lost, schemas } = this.record;
+    if (after !== active?.id || missingIn(release.tables, begun) !== undefined) return false;
     const added = newMigrationsIn(release, begun);
     this.record = {
-      inForce: release,
+      active: release,
       ...(schemas && { schemas }),
       begun: [...begun, ...added.map((each) => ({ ...each, index }))],
       lost:
@@ -126,7 +126,7 @@ export class Releases {
       this.wanted.delete(this.wanted.values().next().value ?? key);
   }
 
-  /** Returns whether code with this `migrationMarkOf` has the migrations of the release in force, in the machines that both have. */
+  /** Returns whether code with this `migrationMarkOf` has the migrations of the active release, in the machines that both have. */
   fits(mark: string): boolean {
     return mark.split(" ").every((own) => {
       const machine = own.slice(0, own.indexOf("/") + 1);
@@ -174,9 +174,9 @@ export class Releases {
     this.#passes.set(KEY, (this.passes = passes));
   }
 
-  /** Returns whether the release that a command names is in force. */
+  /** Returns whether the release that a command names is active. */
   allow({ release }: StoreCommand<"effects" | "declare-indexes">): boolean {
-    return release === this.record.inForce?.id;
+    return release === this.record.active?.id;
   }
 }
 

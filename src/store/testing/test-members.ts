@@ -231,9 +231,9 @@ class Agenda {
   /** Whether things are overdue, a table is being migrated, or an index is being built. */
   get isBusy(): boolean {
     if (Object.hasOwn(this.#opened.get("budget")?.get("spending") ?? {}, "behindAt")) return true;
-    const { inForce } = (this.#opened.get("releases")?.get("all") ?? {}) as Partial<ReleaseRecord>;
+    const { active } = (this.#opened.get("releases")?.get("all") ?? {}) as Partial<ReleaseRecord>;
     const passes = (this.#opened.get("migrations")?.get("all") ?? []) as Pass[];
-    const prefixes = inForce?.tables.map(({ prefix }) => prefix);
+    const prefixes = active?.tables.map(({ prefix }) => prefix);
     if (passes.some(({ prefix, next }) => next && prefixes?.includes(prefix))) return true;
     const [, all = []] = (this.#opened.get("indexes")?.get("all") ?? []) as [number?, Index[]?];
     return all.some(({ state }) => state === "building");

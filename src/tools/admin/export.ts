@@ -182,7 +182,7 @@ function nameOf(queue: string, id: string): string {
 async function* keysIn(
   { snapshot, origin, counts }: Source,
   prefix: string,
-  { begun, inForce }: ReleaseRecord,
+  { begun, active }: ReleaseRecord,
 ): AsyncGenerator<string> {
   const expiries = recordsOf(snapshot, "key-expiries");
   try {
@@ -199,7 +199,7 @@ async function* keysIn(
       const { value, modifiedIndex } = versionedValueCodec.decode(bytes);
       const ofTable = begun.filter((each) => key.startsWith(each.prefix));
       const isRow =
-        ofTable.length > 0 || inForce?.tables.some((each) => key.startsWith(each.prefix));
+        ofTable.length > 0 || active?.tables.some((each) => key.startsWith(each.prefix));
       const migration = isRow ? (lastPassed(ofTable, modifiedIndex) ?? "") : undefined;
       yield lineOf(
         { type: "key", key, expiresAt, migration },

@@ -39,7 +39,7 @@ export async function checkRelease(
 }
 
 /**
- * Tells the present leader to accept the findings that now hold the instances of a release, or to bring it into force if half of the instances have it within
+ * Tells the present leader to accept the findings that now hold the instances of a release, or to activate it if half of the instances have it within
  * ten seconds. `Client.listReleases` has the ids, and shows the effect. Needs the role "operator", and rejects like a write.
  * With `findings` from that list, it accepts no others.
  */

@@ -229,7 +229,7 @@ export interface ShownKey {
 /** The fields of `ReleaseInfo` that the page shows. */
 export interface Release {
   readonly id: string;
-  readonly isInForce: boolean;
+  readonly isActive: boolean;
   readonly machines: readonly { readonly name: string; readonly version: string }[];
   readonly instances: readonly {
     readonly id: string;

@@ -35,9 +35,9 @@ export async function describeRollout(client: Client, options?: CallOptions): Pr
   return { releases, migrations, indexes, remarks: remarks.map((text) => `${text}.`) };
 }
 
-function aboutRelease({ id, isInForce, changes, instances }: ReleaseInfo): string[] {
+function aboutRelease({ id, isActive, changes, instances }: ReleaseInfo): string[] {
   const findings = new Set(instances.flatMap((each) => each.findings));
-  const waits = !isInForce && instances.some(({ state }) => state === "ready");
+  const waits = !isActive && instances.some(({ state }) => state === "ready");
   return [
     ...(changes.length > 0 ? [`The release ${id} ${changes.join(", ")}`] : []),
     ...(waits ? [`The release ${id} runs no commands. ${adviceOn(changes)}`] : []),
@@ -45,7 +45,7 @@ function aboutRelease({ id, isInForce, changes, instances }: ReleaseInfo): strin
   ];
 }
 
-/** Says how a release with these differences can come into force. The rules are in `store/member/releases/plan.ts`. */
+/** Says how a release with these differences can become active. The rules are in `store/member/releases/plan.ts`. */
 function adviceOn(changes: readonly string[]): string {
   // The migrations of a table that only one of the releases has do not count.
   const relevant = changes.filter((each) => {
@@ -56,7 +56,7 @@ function adviceOn(changes: readonly string[]): string {
   if (has("lacks the migration"))
     return "It cannot, because a migration has begun: replace its instances by code with that migration";
   if (has("lacks the command") && !has("adds the command") && !has("adds the migration"))
-    return "If it should, stop all instances of the release in force, such as a canary whose new command was called";
+    return "If it should, stop all instances of the active release, such as a canary whose new command was called";
   return 'If it should, go on with its rollout, or run "quorate release promote" in blue-green';
 }
 

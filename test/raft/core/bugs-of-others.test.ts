@@ -6,7 +6,7 @@
 import { expect, test } from "vitest";
 import type { Message } from "../../../src/raft/core/message.ts";
 import { isVoter } from "../../../src/raft/core/membership.ts";
-import { change, inForce } from "./support/change.ts";
+import { change, activeOn } from "./support/change.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { ELECTION_MS } from "./support/server.ts";
@@ -23,7 +23,7 @@ test("openraft#1805: a new voter without the configuration that gives it a vote 
   network.drops = ({ type, to }) =>
     to === "d" && type === "AppendEntries" && a.state.configurations.length > 2;
   network.settle();
-  expect([inForce(a), inForce(d)]).toEqual(["abcd", "abc"]);
+  expect([activeOn(a), activeOn(d)]).toEqual(["abcd", "abc"]);
   d.receive(from("a", a.state.currentTerm, "d").timeoutNow());
   expect(d).toMatchObject({ role: "follower", state: { currentTerm: a.state.currentTerm } });
 });
@@ -33,7 +33,7 @@ test("HomeStore#764: a voter that has become a learner does not campaign after i
   change(network.server("a"), { learners: "d" });
   network.settle().beat("a").beat("a").isolate("d");
   const d = network.server("d");
-  expect([inForce(d), d.state.commitIndex]).toEqual(["abc+d", d.lastIndex]);
+  expect([activeOn(d), d.state.commitIndex]).toEqual(["abc+d", d.lastIndex]);
   for (const id of ["a", "b", "c"]) network.server(id).restart();
   const { currentTerm } = d.state;
   d.advance(10 * ELECTION_MS);
@@ -55,7 +55,7 @@ test("RATIS-2274: a new voter has the configuration with its vote before it camp
     (message.from === "a" && message.to === "d" && a.state.configurations.length > 2);
   change(a, { add: "d" });
   network.settle().isolate("a");
-  expect(inForce(d)).toBe("abc");
+  expect(activeOn(d)).toBe("abc");
   d.advance(10 * ELECTION_MS);
   network.advance(10 * ELECTION_MS).heal().drops = watch;
   expect(campaigns).not.toContain(false);
@@ -74,7 +74,7 @@ test("etcd#21178: a new disk of a removed member accepts a heartbeat before the 
   network.settle().beat("a");
   expect(x.state).toMatchObject({ leader: "a", commitIndex: 0 });
   network.heal().beat("a").beat("a");
-  expect(inForce(x)).toBe("ab+x");
+  expect(activeOn(x)).toBe("ab+x");
   expect(x.state.commitIndex).toBe(a.lastIndex);
 });
 
@@ -114,6 +114,6 @@ test("consul#5922: members that fail one after the other stay members", () => {
   const network = cluster("abcde");
   for (const id of ["e", "d", "c", "b"]) {
     network.isolate(id).advance(20 * ELECTION_MS);
-    expect(network.all().map(inForce)).toEqual(["abcde", "abcde", "abcde", "abcde", "abcde"]);
+    expect(network.all().map(activeOn)).toEqual(["abcde", "abcde", "abcde", "abcde", "abcde"]);
   }
 });

@@ -152,7 +152,7 @@ test("rule 56: a snapshot contains the configuration at its index, also a joint 
     index: 1,
     configuration: configuration("abcd", "abc"),
   });
-  // The later configuration remains in force.
+  // The later configuration remains active.
   expect(a.raft.status().configuration).toEqual(configuration("abcd"));
   expect(a.restart().raft.status().configuration).toEqual(configuration("abcd"));
 });

@@ -1,7 +1,7 @@
 /** Leadership transfer (thesis 3.10). */
 
 import { expect, test } from "vitest";
-import { change, inForce } from "./support/change.ts";
+import { change, activeOn } from "./support/change.ts";
 import { Network } from "./support/network.ts";
 import { from } from "./support/say.ts";
 import { ELECTION_MS, Server } from "./support/server.ts";
@@ -100,7 +100,7 @@ test("rule 50: a transfer to a member that a pending change removes or has not a
   const a = leaderInAgreement();
   change(a, { add: "d", remove: "c" });
   for (const id of ["b", "c", "d"]) a.receive(from(id, 1).agrees(2));
-  expect(inForce(a)).toBe("abd|abc");
+  expect(activeOn(a)).toBe("abd|abc");
   for (const id of ["b", "c", "d"]) a.receive(from(id, 1).heartbeatResponse());
   transfer(a, "c");
   expect(a.state.leadership?.transfer).toBeUndefined();
@@ -116,7 +116,7 @@ test("a change waits while the leadership is being transferred", () => {
   for (const id of ["b", "c"]) a.receive(from(id, 1).heartbeatResponse());
   a.advance(ELECTION_MS);
   a.receive(from("b", 1).heartbeatResponse());
-  expect(inForce(a)).toBe("ab|abc");
+  expect(activeOn(a)).toBe("ab|abc");
 });
 
 test("a follower that was behind becomes leader after the transfer has sent it the missing entries", () => {

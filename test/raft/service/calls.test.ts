@@ -299,7 +299,7 @@ test("the command of whileLeading is parsed once, and an invalid one is logged a
   expect(await read(1)).toEqual({ total: 5 });
   expect(at(1).logger.text.match(/(?<=whileLeading has failed: ).*/g)).toEqual([
     expect.stringContaining("the input of add does not fit its schema"),
-    'version 1 is in force, and has no command "cancel"',
+    'version 1 is active, and has no command "cancel"',
     expect.stringContaining("it must return [name, input]"),
   ]);
 });

@@ -143,7 +143,7 @@ test("a name that every object inherits is no command", async () => {
     await expect(propose(1, name)).rejects.toMatchObject({
       code: "RAFT_OTHER_RELEASE",
       outcome: "rejected",
-      message: `version 1 is in force, and has no command "${name}"`,
+      message: `version 1 is active, and has no command "${name}"`,
     });
 });
 

@@ -28,7 +28,7 @@ async function start(definition: object, options: object) {
   return till as Replicated<Till, typeof v1.commands>;
 }
 
-/** Returns the options of three stopped members, which have version 1 in force and 5 euros. */
+/** Returns the options of three stopped members, which have the active version 1 and 5 euros. */
 async function afterVersion1() {
   const members = await threeMembers();
   const all = await Promise.all([1, 2, 3].map((n) => start(v1, members.optionsOf(n))));
@@ -74,10 +74,10 @@ describe.each([
   ['adds the field "tips"', { initial: { euros: 0, tips: 0 } }],
   ['adds the command "cancel"', { commands: { ...v1.commands, cancel: () => undefined } }],
   ['removes the command "reset"', { commands: { sell } }],
-])("code that %s under the number in force", (change, edit) => {
+])("code that %s under the active number", (change, edit) => {
   const edited = { ...v1, ...edit };
   const raised = { ...edited, version: 2, previous: v1 };
-  const message = `version 1 of "till" is in force, and this code ${change} under the same number. Set version: 2, and pass the old definition as previous. While you develop, you can start with another folder instead, through data or QUORATE_DATA`;
+  const message = `version 1 of "till" is active, and this code ${change} under the same number. Set version: 2, and pass the old definition as previous. While you develop, you can start with another folder instead, through data or QUORATE_DATA`;
   const REFUSED = { code: "RAFT_FORMAT_VERSION", message };
 
   async function sellFive(options: object): Promise<void> {
@@ -156,7 +156,7 @@ test("the log still stops other code if the file with the version is lost", asyn
   expect(await failureOf(wrong)).toMatchObject({ code: "RAFT_FORMAT_VERSION" });
 });
 
-test("a version that is held back may change, and is fixed once it is in force", async () => {
+test("a version that is held back may change, and is fixed once it is active", async () => {
   const data = await temporaryFolder();
   const other = { ...v2, initial: { euros: 0, tips: 0 }, commands: { sell } };
   for (const definition of [{ ...other, maxVersion: 1 }, v2]) {
@@ -165,7 +165,7 @@ test("a version that is held back may change, and is fixed once it is in force",
   }
   const before = filesIn(data);
 
-  await expect(start(other, { data })).rejects.toThrow(/version 2 .* in force.*Set version: 3/);
+  await expect(start(other, { data })).rejects.toThrow(/version 2 .* active.*Set version: 3/);
   await expect(start(v1, { data })).rejects.toThrow("start code with version 2");
 
   expect(filesIn(data)).toEqual(before);
@@ -179,7 +179,7 @@ test("a member can be rolled back if its upgrade has succeeded, but that of the 
   for (const till of others) await till.propose("sell", 1);
   const logger = new Lines();
   const lucky = await start(v2, { ...optionsOf(3), logger, electionTimeoutMs: 5000 });
-  await logger.shows(/version 2 is in force/);
+  await logger.shows(/version 2 is active/);
   await expect.poll(() => lucky.version(), PATIENT).toBe(1);
   await lucky.close();
 

@@ -27,7 +27,7 @@ const v2 = {
 const onlyV2 = { ...v2, previous: undefined, upgrade: undefined };
 const OTHER = { code: "RAFT_OTHER_RELEASE", outcome: "rejected" };
 
-test("a version comes into force with the last member, and can be rolled back until then @slow", async () => {
+test("a version becomes active with the last member, and can be rolled back until then @slow", async () => {
   const { at, settle, propose, read, deploy, waitingFor, lead } = await membersOf(v1, v1, v1);
   await deploy(v2, 1, 2);
   await lead(1);
@@ -82,7 +82,7 @@ test("maxVersion holds the switch back in a cluster of one", async () => {
   expect(await propose(1, "sellCents", 1)).toBe(201);
 });
 
-test("code without the version in force stops with advice, which works", async () => {
+test("code without the active version stops with advice, which works", async () => {
   const { propose, deploy, read } = await membersOf(v1);
   await propose(1, "sell", 2);
 
@@ -183,7 +183,7 @@ test("the stricter schema of a name applies from the switch on", async () => {
   await expect(propose(1, "sell", 0.5)).rejects.toMatchObject({ code: "RAFT_INVALID_COMMAND" });
 });
 
-test("a version that never came into force may change freely @slow", async () => {
+test("a version that never became active may change freely @slow", async () => {
   const { propose, deploy, read } = await membersOf(v1, v1, v1);
   await propose(1, "sell", 2);
   await deploy({ ...v2, initial: { cents: 0, tips: [] }, commands: { tip: () => 0 } }, 1, 2);

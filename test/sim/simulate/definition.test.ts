@@ -225,7 +225,7 @@ test("whileLeading runs as a part of a definition, and as an option", async () =
 
 test.each<[string, unknown]>([
   ["it must return [name, input], not 0", 0],
-  ['version 1 is in force, and has no command "pop"', ["pop"]],
+  ['version 1 is active, and has no command "pop"', ["pop"]],
   ["input is a symbol", ["push", Symbol("one")]],
 ])("a wrong command of whileLeading is reported: %s", async (text, due) => {
   const running = simulate({

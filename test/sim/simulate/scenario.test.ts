@@ -56,7 +56,7 @@ test("a state machine survives a pause, a lost disk and a restart with other cod
     expect((await old.read(undefined)).answer).toHaveLength(26);
   }));
 
-test("each version comes into force when the last member has restarted with it @slow", () =>
+test("each version becomes active when the last member has restarted with it @slow", () =>
   scenario({ machine: sum }, async (cluster) => {
     for (const version of [2, 3]) {
       for (const member of cluster.members) {

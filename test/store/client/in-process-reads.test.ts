@@ -476,7 +476,7 @@ describe("store rule 152: a synchronous query with a lease runs in the caller's 
   });
 });
 
-test("store rule 155: a query runs in the caller's thread only while its version is in force @slow", async () => {
+test("store rule 155: a query runs in the caller's thread only while its version is active @slow", async () => {
   const [old, next] = [oldBilling(1), newBilling(2)];
   let machines = [old];
   const { db, cluster, clock, id, observe, warmUp } = await setUp(undefined, () => ({ machines }));

@@ -105,7 +105,7 @@ test("embedding rule 7: a query still runs after the caller's member has moved t
   expect(await db.use(shop).count()).toBe(1);
 });
 
-test("embedding rule 7: a new query also works with a new version, and brings no release into force", async () => {
+test("embedding rule 7: a new query also works with a new version, and activates no release", async () => {
   const { db, shop } = await duringDeployment(2);
 
   expect(await db.use(shop).count()).toBe(0);

@@ -59,7 +59,8 @@ export async function start(
     await cluster.boot(id, new MemoryDisk(), { ...optionsOf(own), ...place });
     await done(db.changeMembers({ add: [{ id, address: `${id}:1`, learner }] }));
   };
-  /** Returns the version of the first machine of the release in force. */
-  const inForce = async () => Number((await done(db.listReleases()))[0]?.machines[0]?.version);
-  return { cluster, clock, db, connect, done, failure, deploy, lead, join, inForce, lost };
+  /** Returns the version of the first machine of the active release. */
+  const activeVersion = async () =>
+    Number((await done(db.listReleases()))[0]?.machines[0]?.version);
+  return { cluster, clock, db, connect, done, failure, deploy, lead, join, activeVersion, lost };
 }

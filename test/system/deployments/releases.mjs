@@ -16,7 +16,7 @@ const release = (...args) => quorate("release", ...args, "--endpoints", platform
 const valueOf = async (key) => (await platform.db.get(key)).value;
 const oldest = () => [...running][0];
 const numbers = (count, first = 0) => Array.from({ length: count }, (_, at) => `${first + at}`);
-const untilInForce = (edits) =>
+const untilActive = (edits) =>
   until(`"${edits}" runs the commands`, async () => (await call(oldest(), "edits")) === edits);
 
 /** Lets an instance call a command or a query. */
@@ -207,7 +207,7 @@ const DRILLS = {
   async "a raised version is rolled back"() {
     for (const edits of ["version", ""]) {
       await deploy(edits, [...running].slice(0, 2));
-      await untilInForce(edits);
+      await untilActive(edits);
       await deploy(edits, [oldest()]);
     }
   },
@@ -240,7 +240,7 @@ const DRILLS = {
     while (pauses.length < 2) {
       await freeze(canary);
       await platform.kill([canary], { keepsDisk: true });
-      pauses.push(await untilInForce(""));
+      pauses.push(await untilActive(""));
       canary = platform.start({ ...canary, ...optionsOf("freeze") });
       await canary.ready;
     }

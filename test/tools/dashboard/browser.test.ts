@@ -445,7 +445,7 @@ test("the releases show their instances", async () => {
 
   await follow(page, "Releases");
 
-  expect(await page.getByRole("row", { name: /in force/ }).textContent()).toMatch(/shop.*ready/);
+  expect(await page.getByRole("row", { name: /active/ }).textContent()).toMatch(/shop.*ready/);
   await fits(page, "releases");
 });
 

@@ -127,9 +127,9 @@ export class ClientChecks {
     const isOwnIndexRight = !("key" in read) || (read.index <= lastIndex && holdsAt(read.index));
     const hasValues = first <= lastIndex && isOwnIndexRight;
     const version = "key" in read ? undefined : read.labels[VERSION_CELL];
-    const isInForceAt = (index: LogIndex): boolean =>
+    const isActiveAt = (index: LogIndex): boolean =>
       version === undefined || version === String(store.versionAt("ledger", index));
-    while (first <= lastIndex && !(holdsAt(first) && isInForceAt(first))) first += 1;
+    while (first <= lastIndex && !(holdsAt(first) && isActiveAt(first))) first += 1;
     if (hasValues && first <= lastIndex) return;
     const text = `${operation.call} ${operation.answer}, although index ${committed} was committed before it began`;
     this.#ghost.report(

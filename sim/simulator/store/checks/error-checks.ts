@@ -65,7 +65,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
     (/^the row .* the migration|^the step .* has read the table/.test(failure.error.message) ||
       (failure.isNearlyLate &&
         /^(use\.|table\.(put|compareAndSet)|transaction)/.test(failure.method)) ||
-      // An increment waits for the migration of its row, which needs a leader with the release in force.
+      // An increment waits for the migration of its row, which needs a leader with the active release.
       (failure.isNearlyLate && failure.error.message.includes("has not passed the migration"))),
   RAFT_CONFLICT: (failure) =>
     isCertain(failure) &&

@@ -24,7 +24,7 @@ export function notaryFor(schedule: Schedule, nowUs: number): Machine | undefine
 }
 
 async function* forge({ store, clock, ending }: Process): AsyncGenerator<Step, Step> {
-  /** Returns the number of ready instances of each release, that in force first. */
+  /** Returns the number of ready instances of each release, the active one first. */
   const ready = async () => {
     const all = (await store.listReleases().catch(ignoreFault)) ?? [];
     return all

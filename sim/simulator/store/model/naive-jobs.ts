@@ -168,7 +168,7 @@ export class NaiveJobs {
   wokenAt = 0;
   /** Like `wokenAt`, but a new leader counts, too. */
   misfitsWokenAt = 0;
-  inForce: Release | undefined;
+  active: Release | undefined;
   #order = 0;
   #journals = 0;
   /** The highest number of a dead letter in a queue that was removed. */
@@ -189,7 +189,7 @@ export class NaiveJobs {
     copy.#journals = this.#journals;
     copy.pause = this.pause;
     copy.misfitsWokenAt = this.misfitsWokenAt;
-    copy.inForce = this.inForce;
+    copy.active = this.active;
     copy.wokenAt = this.wokenAt;
     copy.jobsPerCommand = this.jobsPerCommand;
     copy.#order = this.#order;

@@ -75,7 +75,7 @@ function mayTry(
 ): boolean {
   const tried = by.map((id) => model.worker(id));
   const fits = (each?: NaiveWorker) =>
-    model.inForce !== undefined && each?.release === model.inForce.id;
+    model.active !== undefined && each?.release === model.active.id;
   return !isSpent && !tried.includes(worker) && (isMismatch || (fits(worker) && !fits(tried[0])));
 }
 
@@ -102,12 +102,12 @@ function start(
   job.parking = undefined;
 }
 
-/** Returns the free workers. If a worker with the migrations in force serves the queue, leaves out those with other ones. */
+/** Returns the free workers. If a worker with the active migrations serves the queue, leaves out those with other ones. */
 function takers(model: NaiveJobs, name: string): readonly NaiveWorker[] {
-  const { inForce, workers } = model;
+  const { active, workers } = model;
   const isOther = (part: string) =>
-    inForce?.machines.some((each) => each.name === part.split("/")[0]) &&
-    !migrationMarkOf(inForce).split(" ").includes(part);
+    active?.machines.some((each) => each.name === part.split("/")[0]) &&
+    !migrationMarkOf(active).split(" ").includes(part);
   const differs = ({ migrations }: NaiveWorker) => migrations?.split(" ").some(isOther);
   const isServed = workers.some(
     (each) =>

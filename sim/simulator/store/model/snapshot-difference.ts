@@ -103,8 +103,8 @@ export async function differenceFrom(
   if (format.version !== model.store.formatVersion)
     return `has format version ${format.version}, expected ${model.store.formatVersion}`;
   releases.load();
-  if (!deepEqual(releases.record.inForce, model.store.releases.at(-1)?.release))
-    return "differs from the log in the release in force";
+  if (!deepEqual(releases.record.active, model.store.releases.at(-1)?.release))
+    return "differs from the log in the active release";
 
   if ((floors.get("floor") ?? 0) !== model.store.locks.tokenFloor)
     return "differs from the log in the floor of the fencing tokens";

@@ -87,9 +87,9 @@ export class StoreModel {
   readonly changed: string[] = [];
   /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
   origin: number = NaN;
-  /** Each release that has come into force, in the order of the log. */
+  /** Each release that has become active, in the order of the log. */
   releases: readonly { readonly release: Release; readonly index: LogIndex }[] = [];
-  /** The term of the last leader that has taken over the release in force. */
+  /** The term of the last leader that has taken over the active release. */
   leaderTerm: number | undefined;
   /** The pass of each migration, by its prefix and name: its next key, and the first row that has failed. */
   passes: Readonly<Record<string, Record<"next" | "failed", string | undefined>>> = {};
@@ -143,7 +143,7 @@ export class StoreModel {
     return found && fromStored(found.value);
   }
 
-  /** Returns the version of a machine that is in force after all entries up to `index`, or 0. */
+  /** Returns the version of a machine that is active after all entries up to `index`, or 0. */
   versionAt(machine: string, index: LogIndex): number {
     const { machines } = this.releases.findLast((each) => each.index <= index)?.release ?? {};
     return Number(machines?.find(({ name }) => name === machine)?.version ?? 0);
@@ -247,7 +247,7 @@ export class StoreModel {
     if (lacksMigration || after !== this.releases.at(-1)?.release.id) return OK;
     this.releases = [...this.releases, { release, index: moment.index }];
     this.leaderTerm = undefined;
-    this.jobs.inForce = release;
+    this.jobs.active = release;
     this.jobs.wakeParked(moment);
     this.indexes.declare(indexes);
     return OK;

@@ -18,7 +18,7 @@ interface Situation extends ReleaseRecord {
   readonly indexes: readonly Index[];
   /** The gists of the findings that an operator has accepted. */
   readonly accepted: readonly string[];
-  /** Whether the release in force comes from a backup, so that any number of deployments may have followed it. */
+  /** Whether the active release comes from a backup, so that any number of deployments may have followed it. */
   readonly isRestored: boolean;
   /** Returns whether the leader is ready, and cannot read a row either. */
   readonly isMisfit: (key: string) => boolean;
@@ -30,10 +30,10 @@ export function findingsFor(
   report: Report | undefined,
   situation: Situation,
 ): readonly string[] | undefined {
-  const { inForce, instances, indexes, accepted, isRestored } = situation;
+  const { active, instances, indexes, accepted, isRestored } = situation;
   const missing = missingMigration(release, situation);
   if (missing !== undefined) return [missing];
-  if (inForce === undefined) return [];
+  if (active === undefined) return [];
   // An instance that has not told this leader may be ready.
   const others = instances.filter((each) => !each.isSilent && (each.isReady || !each.release));
   const isOpen = (text: string): boolean => !accepted.includes(gistOf(text));
@@ -41,13 +41,13 @@ export function findingsFor(
     ? []
     : lossesIn(release, report, situation)?.filter(isOpen);
   if (losses === undefined) return undefined;
-  // No command can run until an instance of the release in force is ready.
+  // No command can run until an instance of the active release is ready.
   if (
-    release.id === inForce.id &&
-    others.every((each) => each.release && each.release.id !== inForce.id)
+    release.id === active.id &&
+    others.every((each) => each.release && each.release.id !== active.id)
   )
     return losses;
-  const served = [inForce, ...others.flatMap((each) => each.release ?? [])];
+  const served = [active, ...others.flatMap((each) => each.release ?? [])];
   const isServed = served.some(({ id }) => id === release.id);
   if (report === undefined) return isServed && others.length === 0 ? [] : undefined;
   // Old code has gone on writing since the dry runs of the instances that serve this release.

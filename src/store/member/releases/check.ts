@@ -134,11 +134,11 @@ export class Check {
   async changes(): Promise<Report | undefined> {
     const missing = missingMigration(this.#release, this.#source.record);
     if (missing !== undefined) this.#add("change", missing);
-    await this.#findRenames(this.#source.record.inForce ?? this.#release);
+    await this.#findRenames(this.#source.record.active ?? this.#release);
     for (const [prefix, table] of this.#tables) {
       if (!this.#migrating.has(prefix)) continue;
       await this.#scan(table, "change", Infinity);
-      if (this.#source.record.inForce?.tables.some((each) => each.prefix === prefix))
+      if (this.#source.record.active?.tables.some((each) => each.prefix === prefix))
         this.#add(
           "hint",
           `a new migration of ${tableName(prefix)} ends the plain rollback when it begins: to go back after that, ${WAY_BACK}`,

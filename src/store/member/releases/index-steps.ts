@@ -1,7 +1,7 @@
 /**
  * Decides as the leader which indexes the cluster must add, enforce, build and drop. A build begins with the first instance of a rollout.
  *
- * An index refuses writes while the release in force or a ready instance declares it. So the old and the new constraint overlap during a
+ * An index refuses writes while the active release or a ready instance declares it. So the old and the new constraint overlap during a
  * rollout, and that of a canary ends with the canary.
  */
 
@@ -71,7 +71,7 @@ export class IndexSteps {
       return {
         type: "declare-indexes",
         indexes: [...wanted.values()].slice(0, 1024),
-        release: record.inForce?.id,
+        release: record.active?.id,
       };
     this.#log(logger);
     return undefined;
@@ -83,7 +83,7 @@ export class IndexSteps {
     const { releases, indexes } = this.#state;
     const wanted = new Map<string, IndexDeclaration>();
     for (const { release, isReady, mayPass, heardAt } of instances) {
-      if (release === undefined || release.id === record.inForce?.id) continue;
+      if (release === undefined || release.id === record.active?.id) continue;
       for (const index of release.indexes) {
         const [former, isCurrent] = [
           wanted.get(identityOf(index)),
@@ -96,11 +96,11 @@ export class IndexSteps {
         wanted.set(identityOf(index), { ...index, isEnforced, awaitsMigration });
       }
     }
-    for (const index of record.inForce?.indexes ?? []) {
+    for (const index of record.active?.indexes ?? []) {
       const awaitsMigration =
         releases.isMigrating(prefixOf(index)) &&
         indexIn(indexes.all, index)?.awaitsMigration !== false &&
-        !(this.#rollout.isInForce && this.#rollout.own.keptIndexes.has(index));
+        !(this.#rollout.isActive && this.#rollout.own.keptIndexes.has(index));
       wanted.set(identityOf(index), { ...index, isEnforced: true, awaitsMigration });
     }
     return wanted;
@@ -118,7 +118,7 @@ export class IndexSteps {
   }
 
   /**
-   * Returns a rewriter that brings the first release into force before the first command of a client, and then passes this command to `next`.
+   * Returns a rewriter that activates the first release before the first command of a client, and then passes this command to `next`.
    * So the index of an empty table is complete before its first write.
    */
   rewriter(host: ClientHost<never>, next: readonly Rewriter[]): Rewriter {
@@ -140,7 +140,7 @@ export class IndexSteps {
     return {
       wants: () =>
         release !== undefined &&
-        this.#rollout.record.inForce === undefined &&
+        this.#rollout.record.active === undefined &&
         term !== host.state.currentTerm &&
         mayLead(),
       add: (command) => {
@@ -168,8 +168,8 @@ export class IndexSteps {
     const former = this.#logged;
     this.#logged = new Map();
     for (const index of this.#state.indexes.all) {
-      // Only a leader with the release in force knows whether a migration changes the index, and this one is about to hand over.
-      if (index.awaitsMigration && !this.#rollout.isInForce) continue;
+      // Only a leader with the active release knows whether a migration changes the index, and this one is about to hand over.
+      if (index.awaitsMigration && !this.#rollout.isActive) continue;
       const isBuilding = index.state === "building";
       const line = isBuilding ? `builds the index ${labelOf(index)}` : describeIndex(index);
       this.#logged.set(index.id, line);

@@ -50,7 +50,7 @@ export class MigrationSteps {
     const step = this.#prepared.shift();
     // Other commands then get their turn within the same heartbeat.
     if (step !== undefined) cluster.hurry?.();
-    else if (this.#runner.rollout.isInForce && this.#releases.passes.length > 0)
+    else if (this.#runner.rollout.isActive && this.#releases.passes.length > 0)
       void this.#prepareAll(cluster);
     return step;
   }
@@ -60,7 +60,7 @@ export class MigrationSteps {
     try {
       for (const table of [...this.#runner.machines.values()].flatMap(tablesIn)) {
         const pass = this.#releases.passOf(table.prefix);
-        // Another release can have come into force meanwhile.
+        // Another release can have become active meanwhile.
         if (pass === undefined || pass.name !== table.migrations.at(-1)?.name) continue;
         if (pass.next === undefined && this.#unlogged.delete(pass.prefix)) logEnd(pass, cluster);
         if (await this.#isDue(pass, cluster)) await this.#prepare(table, pass, cluster);

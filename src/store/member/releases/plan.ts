@@ -1,5 +1,5 @@
 /**
- * Says which release should be in force: a pure function of what the leader sees. Safety does not depend on it, because `apply` refuses the
+ * Says which release should be active: a pure function of what the leader sees. Safety does not depend on it, because `apply` refuses the
  * effects of every other release.
  *
  * Simpler designs fail:
@@ -30,48 +30,48 @@ export interface View extends ReleaseRecord {
   /** Cluster time in milliseconds. */
   readonly time: number;
   readonly instances: readonly Instance[];
-  /** The commands that were called just now, and that the release in force lacks. */
+  /** The commands that were called just now, and that the active release lacks. */
   readonly called: readonly string[];
   /** The id of the release that an operator has just promoted. */
   readonly promoted: string | undefined;
-  /** Whether the instances of the release in force have been unable to lead for a long time. */
+  /** Whether the instances of the active release have been unable to lead for a long time. */
   readonly isStuck: boolean;
 }
 
-/** A release that may follow the one in force. `why` is a text for operators. */
+/** A release that may follow the active one. `why` is a text for operators. */
 export interface Successor {
   readonly release: Release;
   readonly why: string;
   readonly isLost?: boolean;
 }
 
-/** Returns the releases that should follow the one in force, the best one first. The list is usually empty. */
+/** Returns the releases that should follow the active one, the best one first. The list is usually empty. */
 export function successorsIn(view: View): readonly Successor[] {
-  const { inForce, begun, instances } = view;
+  const { active, begun, instances } = view;
   const ready = instances.flatMap((each) => (each.isReady && !each.isSilent && each.release) || []);
   const countOf = ({ id }: Release): number => ready.filter((each) => each.id === id).length;
   const migrates = (release: Release): boolean => newMigrationsIn(release, begun).length > 0;
   const isHeld = ({ id }: Release): boolean =>
     instances.some(({ release, findings }) => release?.id === id && findings.length > 0);
   const others = [...new Map(ready.map((each) => [each.id, each])).values()]
-    .filter(({ id, tables }) => id !== inForce?.id && missingIn(tables, begun) === undefined)
+    .filter(({ id, tables }) => id !== active?.id && missingIn(tables, begun) === undefined)
     .filter((each) => !migrates(each) || !isHeld(each))
     .toSorted((a, b) => countOf(b) - countOf(a) || Number(migrates(a)) - Number(migrates(b)));
   // One leader runs all commands, so a subset of the machines would stop those of the others.
   const yields = (release: Release, rivals: readonly Release[]): boolean =>
     !view.isStuck && release.id !== view.promoted && rivals.some((each) => isSubset(release, each));
-  const holders = instances.filter(({ release }) => !release || release.id === inForce?.id);
-  if (inForce === undefined || holders.every(({ isSilent }) => isSilent)) {
-    const why = inForce ? `no instance of ${inForce.id} responds` : "it is the first one";
+  const holders = instances.filter(({ release }) => !release || release.id === active?.id);
+  if (active === undefined || holders.every(({ isSilent }) => isSilent)) {
+    const why = active ? `no instance of ${active.id} responds` : "it is the first one";
     // A migration cannot be taken back, so a canary must not begin it while the others restart.
     const hasSay = ({ release }: Instance): boolean =>
-      !(release && inForce && isSubset(release, inForce));
+      !(release && active && isSubset(release, active));
     const fit = others.filter(
       (each) =>
         each.id === view.promoted || countOf(each) > brokenBy(each, view).filter(hasSay).length,
     );
     return fit
-      .filter((each) => inForce === undefined || !yields(each, fit))
+      .filter((each) => active === undefined || !yields(each, fit))
       .map((release) => ({ release, why, isLost: holders.length > 0 }));
   }
   // Starting instances have no say yet, unless they have something to lose: a restart must not tip the balance.
@@ -79,15 +79,15 @@ export function successorsIn(view: View): readonly Successor[] {
     (each) => each.isReady || each.isSilent || holders.includes(each),
   );
   return others.flatMap((release): Successor | [] => {
-    if (yields(release, [inForce, ...others])) return [];
+    if (yields(release, [active, ...others])) return [];
     const checking = instances.filter(
       (each) => each.release?.id === release.id && migrates(release),
     );
     const total = new Set([...counted, ...checking, ...brokenBy(release, view)]).size;
-    const why = reasonFor(release, inForce, countOf(release) / total, view);
+    const why = reasonFor(release, active, countOf(release) / total, view);
     if (why !== undefined) return { release, why };
     if (!view.isStuck || migrates(release)) return [];
-    return { release, why: `no instance of ${inForce.id} can lead`, isLost: true };
+    return { release, why: `no instance of ${active.id} can lead`, isLost: true };
   });
 }
 
@@ -104,7 +104,7 @@ export function isExtension(release: Release, base: Release): boolean {
   );
 }
 
-/** Returns a warning if some commands must fail, whichever release is in force. */
+/** Returns a warning if some commands must fail, whichever release is active. */
 export function splitIn(instances: readonly Instance[]): string | undefined {
   // A starting or silent instance may be the one that has all machines.
   const names = new Set(
@@ -129,18 +129,18 @@ function isSubset({ machines }: Release, other: Release): boolean {
 
 function reasonFor(
   release: Release,
-  inForce: Release,
+  active: Release,
   share: number,
   view: View,
 ): string | undefined {
   const { called, promoted, lost, time } = view;
   // The remaining instances may still call a command that this release has removed.
-  if (isExtension(inForce, release)) return undefined;
+  if (isExtension(active, release)) return undefined;
   if (release.id === promoted && share >= 1 / 2) return "an operator has promoted it";
   if (share >= 2 / 3) return "two thirds of the instances have it";
   const command = called.find((name) => release.commands.includes(name));
   const isDistrusted = release.id === lost?.id && time < (lost.before ?? -Infinity) + DISTRUST_MS;
-  if (command === undefined || isDistrusted || !isExtension(release, inForce)) return undefined;
+  if (command === undefined || isDistrusted || !isExtension(release, active)) return undefined;
   if (brokenBy(release, view).length > 0) return undefined;
   return `its new command ${command.replace("/", ".")} was called. It now runs all commands, until its instances stop`;
 }

@@ -1,6 +1,6 @@
 /**
- * Carries out `plan.ts` on the leader. It lets starting instances pass, brings the next release into force as soon as one of its instances
- * has a vote, and hands over if its own code is not in force.
+ * Carries out `plan.ts` on the leader. It lets starting instances pass, activates the next release as soon as one of its instances
+ * has a vote, and hands over if its own code is not active.
  */
 
 import { rejection, type RaftError } from "../../../raft/errors.ts";
@@ -52,7 +52,7 @@ export class Rollout {
   readonly #notifier = new Notifier();
   /** The state at the time of `instances`. Waiting queries only look at this, so that they need no other wake-up. */
   #seen: {
-    readonly inForce?: Release | undefined;
+    readonly active?: Release | undefined;
     readonly indexes: readonly Index[];
     readonly passes: readonly Pass[];
   } = {
@@ -85,31 +85,31 @@ export class Rollout {
   }
 
   /** Whether this member may run commands. */
-  get isInForce(): boolean {
-    return this.own.isReady && this.own.release?.id === this.record.inForce?.id;
+  get isActive(): boolean {
+    return this.own.isReady && this.own.release?.id === this.record.active?.id;
   }
 
-  /** Returns the outcome of a call that must wait for a leader with the release in force. */
+  /** Returns the outcome of a call that must wait for a leader with the active release. */
   get waiting(): NotYet {
     const why = this.own.waitingFor ?? `it ${this.describe() ?? "is starting"}`;
     return notYet("leader", `the leader cannot run the call, because ${why}`);
   }
 
-  /** Notes the call of a command that the release in force lacks. Returns an error if waiting is pointless. */
+  /** Notes the call of a command that the active release lacks. Returns an error if waiting is pointless. */
   onUnknownCommand(call: StoreCommand<"call" | "finish-call">): NotYet | RaftError {
-    const [name, { inForce }] = [callName(call), this.record];
+    const [name, { active }] = [callName(call), this.record];
     const other = this.instances?.find(({ release }) => release?.commands.includes(name))?.release;
     const label = `${call.machine}.${call.name}`;
     if (other === undefined) {
       const text = `no instance has the command ${label}: deploy code that has it in the option machines of the members`;
       // The member of the caller may not have announced itself yet.
-      const mayCome = call.isUntyped !== true && (inForce ?? this.instances?.[0]) !== undefined;
+      const mayCome = call.isUntyped !== true && (active ?? this.instances?.[0]) !== undefined;
       return mayCome || !this.instances
         ? notYet("release", text)
         : rejection("RAFT_INVALID_COMMAND", text);
     }
     this.#calledAt.set(name, this.#time);
-    const text = `${label} belongs to the release ${other.id}, but ${inForce?.id ?? "none"} is in force`;
+    const text = `${label} belongs to the release ${other.id}, but ${active?.id ?? "none"} is active`;
     return notYet("release", `${text}: go on with the rollout, or see "quorate release"`);
   }
 
@@ -135,23 +135,23 @@ export class Rollout {
     this.#notifier.notify("");
   }
 
-  /** Describes the own release for an operator, unless it is in force. */
+  /** Describes the own release for an operator, unless it is active. */
   describe(): string | undefined {
-    const [own, inForce] = [this.own.release?.id, this.record.inForce?.id];
-    if (own === inForce || inForce === undefined) return undefined;
-    return `has ${own ? `the release ${own}` : "no machines"}, while ${inForce} is in force`;
+    const [own, active] = [this.own.release?.id, this.record.active?.id];
+    if (own === active || active === undefined) return undefined;
+    return `has ${own ? `the release ${own}` : "no machines"}, while ${active} is active`;
   }
 
-  /** Returns the command that brings another release into force, or that names this leader, if one is due. */
+  /** Returns the command that activates another release, or that names this leader, if one is due. */
   commandDue({ term, time, members, logger, hurry }: ExtendedCluster): StoreCommand | undefined {
     if (members === undefined) return undefined;
     if (term !== this.#term) this.#ledSince = time;
-    if (term !== this.#term || this.isInForce) this.#servedAt = time;
+    if (term !== this.#term || this.isActive) this.#servedAt = time;
     // A member also applies old decisions, for example after a restart.
     if (term !== this.#term) this.#promoted = undefined;
     [this.#term, this.#time] = [term, time];
     for (const [name, at] of this.#calledAt)
-      if (time > at + WISH_MS || this.record.inForce?.commands.includes(name))
+      if (time > at + WISH_MS || this.record.active?.commands.includes(name))
         this.#calledAt.delete(name);
     const known = members.all.flatMap((each) => this.#instanceOf(each));
     const instances = (this.instances = known.map((each) => this.#judge(each, known)));
@@ -159,7 +159,7 @@ export class Rollout {
     if (split !== undefined && split !== this.#split) logger?.warn(split);
     this.#split = split;
     this.#seen = {
-      inForce: this.record.inForce,
+      active: this.record.active,
       indexes: this.#state.indexes.all,
       passes: this.#state.releases.passes,
     };
@@ -173,30 +173,30 @@ export class Rollout {
         this.#promoted && time <= this.#promoted.time + WISH_MS ? this.#promoted.id : undefined,
       isStuck: time > this.#servedAt + STUCK_MS,
     });
-    const { inForce } = this.record;
+    const { active } = this.record;
     const membersWith = (wanted: Release | undefined): LedMember[] =>
       instances.flatMap(({ member, release, isReady }) =>
         isReady && release?.id === wanted?.id ? member : [],
       );
     members.advise({
-      needed: membersWith(successors[0]?.release ?? inForce),
+      needed: membersWith(successors[0]?.release ?? active),
       held: instances.flatMap(({ member, findings }) => (findings.length > 0 ? member : [])),
     });
     const next = successors.find(({ release }) =>
       membersWith(release).some((each) => each.canLead),
     );
     if (next !== undefined) {
-      logger?.info(`the release ${next.release.id} comes into force, because ${next.why}`);
+      logger?.info(`the release ${next.release.id} becomes active, because ${next.why}`);
       this.#servedAt = time;
       hurry?.();
       return { ...this.beginning(next.release), isLost: next.isLost };
     }
-    const successor = this.isInForce ? undefined : members.handOver(membersWith(inForce));
+    const successor = this.isActive ? undefined : members.handOver(membersWith(active));
     if (successor !== undefined)
       logger?.info(
         `hands over to ${successor}, because this member ${this.describe() ?? "is not ready"}`,
       );
-    if (!this.isInForce || inForce === undefined) return undefined;
+    if (!this.isActive || active === undefined) return undefined;
     const schemas = this.#newNotes(instances);
     if (this.record.term === term && schemas === undefined) return undefined;
     // Its stamp would otherwise also date the last commands before an outage, which have the same cluster time.
@@ -207,16 +207,16 @@ export class Rollout {
 
   /** Returns the notes on the schemas if they have changed. The instance that has started last has seen most of what older code wrote. */
   #newNotes(instances: readonly KnownInstance[]): Report["schemas"] | undefined {
-    const { inForce, schemas: former = [] } = this.record;
+    const { active, schemas: former = [] } = this.record;
     const own = instances
-      .filter((each) => each.isReady && !each.isSilent && each.release?.id === inForce?.id)
+      .filter((each) => each.isReady && !each.isSilent && each.release?.id === active?.id)
       .toSorted((a, b) => (b.announced?.run ?? 0) - (a.announced?.run ?? 0))[0]?.report?.schemas;
     const others = former.filter(({ prefix }) => !this.#tables.has(prefix));
     const all = own && [...others, ...own];
     return JSON.stringify(all) === JSON.stringify(former) ? undefined : all;
   }
 
-  /** Returns the command that brings a release into force now. */
+  /** Returns the command that activates a release now. */
   beginning(release: Release): StoreCommand<"begin-release"> {
     const {
       releases,
@@ -234,23 +234,23 @@ export class Rollout {
       if (index.state !== "dropping" && migrated.includes(prefixOf(index)))
         if (!release.indexes.some((each) => isSameIndex(each, index)))
           indexes.push({ ...index, isEnforced: false, awaitsMigration: true });
-    return { type: "begin-release", release, indexes, after: this.record.inForce?.id };
+    return { type: "begin-release", release, indexes, after: this.record.active?.id };
   }
 
   /** Answers the query `releases`. */
   answer(waitFor: string | undefined): AnswerOfReleases | Wait {
-    const [{ instances }, { inForce }] = [this, this.record];
+    const [{ instances }, { active }] = [this, this.record];
     if (instances === undefined || (waitFor !== undefined && !this.#hasArrived(instances, waitFor)))
       return this.#notifier.wait("");
-    const all = [inForce, ...instances.map(({ release }) => release)].filter(
+    const all = [active, ...instances.map(({ release }) => release)].filter(
       (each) => each !== undefined,
     );
     const releases = [...new Map(all.map((each) => [each.id, each])).values()].map(
       (release): ReleaseInfo => ({
         id: release.id,
-        isInForce: release.id === inForce?.id,
+        isActive: release.id === active?.id,
         machines: release.machines,
-        changes: changesBetween(inForce ?? release, release),
+        changes: changesBetween(active ?? release, release),
         instances: instances
           .filter((each) => each.release?.id === release.id)
           .map((each) => ({ id: each.member.name, state: stateOf(each), findings: each.findings })),
@@ -260,15 +260,15 @@ export class Rollout {
   }
 
   #hasArrived(instances: readonly KnownInstance[], name: string): boolean {
-    const { inForce, indexes, passes } = this.#seen;
+    const { active, indexes, passes } = this.#seen;
     const running = passes.filter(({ state }) => state === "running");
     const meant = instances.filter((each) => (name ? each.member.name === name : !each.isSilent));
     return meant.every(
       ({ release, isReady }) =>
         isReady &&
         release !== undefined &&
-        inForce !== undefined &&
-        (release.id === inForce.id || isExtension(inForce, release)) &&
+        active !== undefined &&
+        (release.id === active.id || isExtension(active, release)) &&
         !release.tables.some(({ prefix }) => running.some((each) => each.prefix === prefix)) &&
         release.indexes.every((each) => isComplete(indexIn(indexes, each))),
     );
@@ -331,8 +331,8 @@ export class Rollout {
     const [{ questions }, known] = [announced, this.#readings.get(announced)];
     if (questions === undefined || known !== undefined) return known;
     const canServe = ({ isReady, release, member }: KnownInstance): boolean =>
-      isReady && member.canLead && release?.id === this.record.inForce?.id;
-    if (!this.isInForce && all.some(canServe)) return undefined;
+      isReady && member.canLead && release?.id === this.record.active?.id;
+    if (!this.isActive && all.some(canServe)) return undefined;
     const rows = questions.rows.flatMap((each) => {
       const table = this.own.isReady && this.#tables.get(prefixIn(each.key));
       return (table && attempt(() => readingOf(table, each))) || [];

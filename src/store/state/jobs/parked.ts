@@ -3,7 +3,7 @@
  *
  * - A job whose code does not match its journal or its data has done nothing. So each other worker tries it once, also one that registers later.
  * - Any other job may have had a side effect. It waits until its worker is gone, or until `wake` reports a change of the cluster. If its worker
- *   lacks the release in force, a worker with that release takes it at once. After as many runs as it has attempts, it waits for `redrive`.
+ *   lacks the active release, a worker with that release takes it at once. After as many runs as it has attempts, it waits for `redrive`.
  *
  * Waking all jobs in one command would block the members, and the turns of the workers could miss the only fitting one forever. So the parked
  * jobs of a queue are a list with cursors. The cursor of a worker finds the workflows that it has not tried, and the sweep finds the jobs
@@ -148,11 +148,11 @@ export class ParkedJobs {
     return Math.max(this.#marks.get("all") ?? 0, (isMisfit && this.#marks.get("misfits")) || 0);
   }
 
-  /** Returns whether only the first of two workers has the release in force. */
+  /** Returns whether only the first of two workers has the active release. */
   #isFitter(...workers: readonly [string, string]): boolean {
     const [first, second] = workers.map((key) => this.#records.workers.get(key)?.release);
     return (
-      first !== undefined && first !== second && first === this.#context.releases.record.inForce?.id
+      first !== undefined && first !== second && first === this.#context.releases.record.active?.id
     );
   }
 

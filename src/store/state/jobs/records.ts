@@ -330,7 +330,7 @@ export class JobRecords {
   readonly groups: Drafts<Lane & Links>;
   /** The groups that have dead letters. The jobs without a group have the name "". */
   readonly deadGroups: StateTable<DeadGroup>;
-  /** Whether `pause-jobs` is in force. Each start of a job reads it, so it is also in memory. */
+  /** Whether `pause-jobs` is in effect. Each start of a job reads it, so it is also in memory. */
   areAllPaused = false;
   readonly pause: StateTable<{ readonly isPaused: boolean }>;
 

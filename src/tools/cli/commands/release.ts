@@ -26,7 +26,7 @@ export function release(command: Command): void {
   parent
     .description(
       `Lists the releases of your service with their instances, says why an instance is held, and shows the progress of
-migrations and indexes. Only the release in force runs commands.`,
+migrations and indexes. Only the active release runs commands.`,
     )
     .action(() => run(list));
   parent
@@ -53,7 +53,7 @@ problem, also an old one.`,
     });
   for (const [action, summary] of [
     ["accept", "accept the findings that hold instances now, except a missing migration"],
-    ["promote", "bring a release into force that half of the instances have, as in blue-green"],
+    ["promote", "activate a release that half of the instances have, as in blue-green"],
   ] as const)
     parent
       .command(action)
@@ -64,9 +64,9 @@ problem, also an old one.`,
 
 async function list(client: Client): Promise<Answer> {
   const { remarks, ...json } = await describeRollout(client);
-  const rows = json.releases.map(({ id, isInForce, machines, instances }) => [
+  const rows = json.releases.map(({ id, isActive, machines, instances }) => [
     id,
-    isInForce ? "yes" : "no",
+    isActive ? "yes" : "no",
     machines.map(({ name, version }) => `${name} ${version}`.trim()).join(", "),
     instances
       .map((each) => (each.state === "ready" ? each.id : `${each.id} (${each.state})`))
@@ -75,7 +75,7 @@ async function list(client: Client): Promise<Answer> {
   const table =
     rows.length === 0
       ? "No instance has machines."
-      : tableWithHeadings(["RELEASE", "IN FORCE", "MACHINES", "INSTANCES"], rows);
+      : tableWithHeadings(["RELEASE", "ACTIVE", "MACHINES", "INSTANCES"], rows);
   const passes = json.migrations.map((each) => [
     each.name,
     `${each.machine}.${each.table}`,
@@ -97,8 +97,8 @@ async function steer(
   action: "accept" | "promote",
   given: string | undefined,
 ): Promise<Answer> {
-  const isOpen = ({ isInForce, instances }: ReleaseInfo): boolean =>
-    action === "promote" ? !isInForce : instances.some(({ state }) => state === "held");
+  const isOpen = ({ isActive, instances }: ReleaseInfo): boolean =>
+    action === "promote" ? !isActive : instances.some(({ state }) => state === "held");
   const all = await client.listReleases();
   const [id, ...others] = all
     .filter((each) => (given === undefined ? isOpen(each) : each.id === given))
@@ -127,7 +127,7 @@ async function steer(
         json: { id },
         text: [
           ...findings.map((each) => `Accepted: ${visible(each)}`),
-          `The release ${id} is ${action === "promote" ? "in force" : "accepted"}.`,
+          `The release ${id} is ${action === "promote" ? "active" : "accepted"}.`,
         ].join("\n"),
       };
   }

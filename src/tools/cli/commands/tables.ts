@@ -12,7 +12,7 @@ export function tables(command: Command): void {
   asClient(command)
     .description(
       `Lists each table, index and queue with its rows and its size, the largest first. "~" marks an
-estimate. An undeclared table has rows, but the release in force lacks it. "*" stands for all other keys.`,
+estimate. An undeclared table has rows, but the active release lacks it. "*" stands for all other keys.`,
     )
     .action((flags) => call(flags, connect, list));
 }

@@ -15,7 +15,7 @@ export function Releases() {
     <>
       <div class="bar title">
         <h2>
-          Releases <small>The release in force runs the commands of all instances.</small>
+          Releases <small>The active release runs the commands of all instances.</small>
         </h2>
       </div>
       <Problem text={problem} />
@@ -60,9 +60,9 @@ function Table({ head, rows }: { head: string[]; rows: ComponentChild[][] }) {
   );
 }
 
-function cellsOfRelease({ id, isInForce, machines, instances }: Release): ComponentChild[] {
+function cellsOfRelease({ id, isActive, machines, instances }: Release): ComponentChild[] {
   return [
-    [id, isInForce && badge("done", "in force")],
+    [id, isActive && badge("done", "active")],
     machines.map(({ name, version }) => brief(`${name} ${version}`.trim())).join(", "),
     instances.map((each) => (
       <div>

@@ -1,4 +1,4 @@
-/** Configurations in the log: which one is in force, and which majorities it needs (section 6). */
+/** Configurations in the log: which one is active, and which majorities it needs (section 6). */
 
 import { expect, test } from "vitest";
 import { from, snapshotAt } from "../support/say.ts";
@@ -9,7 +9,7 @@ import { configuration, configurationEntry, entry } from "../support/world.ts";
 const bigger = configuration("abcde");
 const joint = configuration("abd", "abc");
 
-function inForce(server: Server): unknown {
+function activeOn(server: Server): unknown {
   return server.raft.status().configuration;
 }
 
@@ -17,7 +17,7 @@ test("a configuration takes effect before it is committed", () => {
   const a = new Server({ term: 1 });
   a.receive(from("b", 1).append({ entries: [configurationEntry({ term: 1, index: 1 }, bigger)] }));
   expect(a.state.commitIndex).toBe(0);
-  expect(inForce(a)).toEqual(bigger);
+  expect(activeOn(a)).toEqual(bigger);
 });
 
 test("rule 40: removing a configuration from the log restores the one before it", () => {
@@ -27,16 +27,16 @@ test("rule 40: removing a configuration from the log restores the one before it"
     configurationEntry({ term: 1, index: 2 }, bigger),
   ];
   a.receive(from("b", 1).append({ entries }));
-  expect(inForce(a)).toEqual(bigger);
+  expect(activeOn(a)).toEqual(bigger);
   a.receive(from("c", 2).append({ prev: [1, 1], terms: [2] }));
-  expect(inForce(a)).toEqual(joint);
+  expect(activeOn(a)).toEqual(joint);
   a.receive(from("b", 3).append({ terms: [3] }));
-  expect(inForce(a)).toEqual(configuration("abc"));
+  expect(activeOn(a)).toEqual(configuration("abc"));
 });
 
 test("rule 40: a restarted server uses the joint configuration in its log", () => {
   const a = new Server({ log: [configurationEntry({ term: 1, index: 1 }, joint)] });
-  expect(inForce(a.restart())).toEqual(joint);
+  expect(activeOn(a.restart())).toEqual(joint);
 });
 
 test("rule 40: an installed snapshot replaces the configurations of the log", () => {
@@ -46,15 +46,15 @@ test("rule 40: an installed snapshot replaces the configurations of the log", ()
     configuration: { index: 5, configuration: joint },
   };
   a.receive(from("b", 2).install(snapshot));
-  expect(inForce(a)).toEqual(joint);
-  expect(inForce(a.restart())).toEqual(joint);
+  expect(activeOn(a)).toEqual(joint);
+  expect(activeOn(a.restart())).toEqual(joint);
 });
 
-test("rule 40: a compacted configuration is still in force", () => {
+test("rule 40: a compacted configuration is still active", () => {
   const log = [configurationEntry({ term: 1, index: 1 }, joint), entry({ term: 1, index: 2 })];
   const a = new Server({ log, commit: 2, term: 1 }).snapshot();
   expect(a.state.log.compacted.index).toBe(2);
-  expect(inForce(a)).toEqual(joint);
+  expect(activeOn(a)).toEqual(joint);
   a.receive(
     from("b", 1).append({
       prev: [1, 2],
@@ -62,7 +62,7 @@ test("rule 40: a compacted configuration is still in force", () => {
     }),
   );
   a.receive(from("c", 2).append({ prev: [1, 2], terms: [2] }));
-  expect(inForce(a)).toEqual(joint);
+  expect(activeOn(a)).toEqual(joint);
 });
 
 test("rule 39: a candidate in a joint configuration needs both majorities", () => {

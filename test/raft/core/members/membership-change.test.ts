@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import { lastEntryId } from "../../../../src/raft/core/log.ts";
 import { isRemoved } from "../../../../src/raft/core/membership.ts";
 import type { ChangeAnswer } from "../../../../src/raft/core/ready.ts";
-import { cancel, change, changeOf, inForce, steps, type Letters } from "../support/change.ts";
+import { cancel, change, changeOf, activeOn, steps, type Letters } from "../support/change.ts";
 import { Network } from "../support/network.ts";
 import { from } from "../support/say.ts";
 import { ELECTION_MS, HEARTBEAT_MS, Server } from "../support/server.ts";
@@ -48,7 +48,7 @@ function removedLeader(): Server {
   for (const index of [2, 3]) {
     for (const id of ["b", "c"]) a.receive(from(id, 1).agrees(index));
   }
-  expect(inForce(a)).toBe("bc");
+  expect(activeOn(a)).toBe("bc");
   return a;
 }
 
@@ -89,7 +89,7 @@ describe("the steps of a change", () => {
     network.server("a").propose("x").snapshot();
     change(network.server("a"), { add: "b" });
     network.settle().beat("a").beat("a");
-    expect(inForce(network.server("b"))).toBe("ab");
+    expect(activeOn(network.server("b"))).toBe("ab");
     expect(network.server("b").applied[1]).toMatchObject({ command: "x" });
   });
 });
@@ -155,7 +155,7 @@ describe("answers", () => {
     change(network.server("a"), { add: "d", remove: "c" });
     network.settle().elect("b");
     expect(change(network.server("b"), { add: "d", remove: "c" })).toBe("accepted");
-    expect(inForce(network.server("b"))).toBe("abd");
+    expect(activeOn(network.server("b"))).toBe("abd");
   });
 });
 
@@ -170,8 +170,8 @@ describe("catching up", () => {
 
   test("rule 81: a new member must have the entry that admitted it", () => {
     const a = adding().receive(from("d", 1).agrees(1));
-    expect(inForce(a)).toBe("abc");
-    expect(inForce(a.receive(from("d", 1).agrees(2)))).toBe("abcd|abc");
+    expect(activeOn(a)).toBe("abc");
+    expect(activeOn(a.receive(from("d", 1).agrees(2)))).toBe("abcd|abc");
   });
 
   test("rule 81: a new member must catch up within one round that is shorter than an election timeout", () => {
@@ -181,10 +181,10 @@ describe("catching up", () => {
       pass(a, ELECTION_MS);
       // d has what the last round needed, but the next round has begun.
       a.receive(from("d", 1).agrees(a.lastIndex - 1));
-      expect(inForce(a)).toBe("abc");
+      expect(activeOn(a)).toBe("abc");
     }
     a.receive(from("d", 1).agrees(a.lastIndex));
-    expect(inForce(a)).toBe("abcd|abc");
+    expect(activeOn(a)).toBe("abcd|abc");
   });
 
   test("rule 81: a new member that has all entries must also have responded in the current round", () => {
@@ -194,8 +194,8 @@ describe("catching up", () => {
     a.now += ELECTION_MS;
     a.receive(from("b", 1).agrees(2));
     a.receive(from("b", 1).heartbeatResponse()).receive(from("c", 1).heartbeatResponse());
-    expect(inForce(a)).toBe("abc");
-    expect(inForce(a.receive(from("d", 1).heartbeatResponse()))).toBe("abcd|abc");
+    expect(activeOn(a)).toBe("abc");
+    expect(activeOn(a.receive(from("d", 1).heartbeatResponse()))).toBe("abcd|abc");
   });
 
   test("rule 81: a round of the last change does not count for the next one", () => {
@@ -205,8 +205,8 @@ describe("catching up", () => {
       for (const id of ["b", "c"]) a.receive(from(id, 1).agrees(index));
     change(a, { add: "d" });
     a.receive(from("b", 1).agrees(5)).receive(from("d", 1).agrees(4));
-    expect(inForce(a)).toBe("ab");
-    expect(inForce(a.receive(from("d", 1).agrees(5)))).toBe("abd|ab");
+    expect(activeOn(a)).toBe("ab");
+    expect(activeOn(a.receive(from("d", 1).agrees(5)))).toBe("abd|ab");
   });
 
   test("rule 82: a learner that does not respond does not delay a change", () => {
@@ -214,7 +214,7 @@ describe("catching up", () => {
     network.isolate("x");
     change(network.server("a"), { add: "d", learners: "x" });
     network.settle();
-    expect(inForce(network.server("a"))).toBe("abcd+x");
+    expect(activeOn(network.server("a"))).toBe("abcd+x");
   });
 
   test("rule 83: there is no joint configuration while a majority of the new voters does not respond", () => {
@@ -222,9 +222,9 @@ describe("catching up", () => {
     change(a, { remove: "de" });
     for (const id of ["d", "e"]) a.receive(from(id, 1).agrees(2));
     expect(a.state.commitIndex).toBe(2);
-    expect(inForce(a)).toBe("abcde");
+    expect(activeOn(a)).toBe("abcde");
     expect(a.raft.status().waitsFor).toEqual({ type: "silence", members: ["b", "c"] });
-    expect(inForce(a.receive(from("b", 1).heartbeatResponse()))).toBe("abc|abcde");
+    expect(activeOn(a.receive(from("b", 1).heartbeatResponse()))).toBe("abc|abcde");
   });
 
   test("rule 83: new members that stop responding do not stop a cluster of one", () => {
@@ -266,9 +266,9 @@ describe("one configuration at a time", () => {
     const log = [configurationEntry({ term: 1, index: 1 }, pending)];
     const a = leader({ log, commit: 1 });
     a.receive(from("b", 2).agrees(1));
-    expect(inForce(a)).toBe("abc");
+    expect(activeOn(a)).toBe("abc");
     expect(a.raft.status().waitsFor).toEqual({ type: "commit", index: 2 });
-    expect(inForce(a.receive(from("b", 2).agrees(2)))).toBe("ab|abc");
+    expect(activeOn(a.receive(from("b", 2).agrees(2)))).toBe("ab|abc");
   });
 
   test("rule 38: a leader appends the last configuration only after the joint one is committed", () => {
@@ -276,8 +276,8 @@ describe("one configuration at a time", () => {
     change(a, { add: "d", remove: "c" });
     for (const id of ["b", "d"]) a.receive(from(id, 1).agrees(2));
     // The majorities are a and c of the old voters, and a and d of the new ones.
-    expect(inForce(a.receive(from("c", 1).agrees(3)))).toBe("abd|abc");
-    expect(inForce(a.receive(from("d", 1).agrees(3)))).toBe("abd");
+    expect(activeOn(a.receive(from("c", 1).agrees(3)))).toBe("abd|abc");
+    expect(activeOn(a.receive(from("d", 1).agrees(3)))).toBe("abd");
   });
 
   test("rule 39: a leader that reaches a minority cannot remove the majority", () => {
@@ -289,7 +289,7 @@ describe("one configuration at a time", () => {
     expect(change(a, { remove: "d" })).toBe("pending");
     network.settle();
     expect(a.state.commitIndex).toBe(commitIndex);
-    expect(inForce(a)).toBe("abcde");
+    expect(activeOn(a)).toBe("abcde");
   });
 
   test("rule 38: a former leader cannot win with the vote of a member that only it has added", () => {
@@ -354,7 +354,7 @@ describe("cancelling", () => {
     expect(cancel(a)).toBe("accepted");
     expect(cancel(a)).toBe("accepted");
     network.settle();
-    expect(inForce(a)).toBe("abc");
+    expect(activeOn(a)).toBe("abc");
     expect(stateOfChange(a)).toBe("cancelled");
     expect(a.state.commitIndex).toBe(a.lastIndex);
   });
@@ -363,10 +363,10 @@ describe("cancelling", () => {
     const a = leaderInAgreement();
     change(a, { add: "de", remove: "bc" });
     for (const id of ["b", "d", "e"]) a.receive(from(id, 1).agrees(2));
-    expect(inForce(a)).toBe("ade|abc");
+    expect(activeOn(a)).toBe("ade|abc");
     cancel(a);
-    expect(inForce(a.receive(from("b", 1).agrees(4)))).toBe("ade|abc");
-    expect(inForce(a.receive(from("d", 1).agrees(4)))).toBe("abc");
+    expect(activeOn(a.receive(from("b", 1).agrees(4)))).toBe("ade|abc");
+    expect(activeOn(a.receive(from("d", 1).agrees(4)))).toBe("abc");
     expect(stateOfChange(a)).toBe("cancelled");
   });
 
@@ -376,9 +376,9 @@ describe("cancelling", () => {
     change(network.server("a"), { add: "d" });
     network.drops = ({ to }) => steps(network.server("a")).length > 2 && to !== "a" && to !== "d";
     network.settle();
-    expect(inForce(d)).toBe("abcd|abc");
+    expect(activeOn(d)).toBe("abcd|abc");
     network.heal().isolate("a").isolate("d").elect("b");
-    expect(inForce(b)).toBe("abc");
+    expect(activeOn(b)).toBe("abc");
     cancel(b);
     network.settle();
     expect(isRemoved(b.state.configurations, b.state.commitIndex, "d")).toBe(true);
@@ -391,7 +391,7 @@ describe("cancelling", () => {
     network.settle().elect("b");
     cancel(b);
     network.settle();
-    expect(inForce(b)).toBe("abc+x");
+    expect(activeOn(b)).toBe("abc+x");
     expect(isRemoved(b.state.configurations, b.state.commitIndex, "x")).toBe(false);
   });
 
@@ -399,7 +399,7 @@ describe("cancelling", () => {
     const network = cluster("a", "", "x").isolate("x");
     change(network.server("a"), { add: "x" });
     cancel(network.server("a"));
-    expect(inForce(network.server("a"))).toBe("a+x");
+    expect(activeOn(network.server("a"))).toBe("a+x");
   });
 
   test("rules 80 and 85: a repeated request does not start a cancelled change again", () => {
@@ -420,7 +420,7 @@ describe("cancelling", () => {
     network.heal().settle();
     expect(change(a, { add: "b" })).toBe("accepted");
     network.settle().beat("a");
-    expect(inForce(network.server("b"))).toBe("ab");
+    expect(activeOn(network.server("b"))).toBe("ab");
   });
 });
 
@@ -438,7 +438,7 @@ describe("later leaders", () => {
     network.settle();
     expect(steps(b)).toEqual(["abc", "abc", "abd|abc", "abd"].slice(0, count));
     network.heal().isolate("a").elect("b").beat("b").beat("b");
-    expect(inForce(b)).toBe("abd");
+    expect(activeOn(b)).toBe("abd");
     expect(stateOfChange(network.server("d"))).toBe("done");
   });
 
@@ -448,7 +448,7 @@ describe("later leaders", () => {
     network.settle();
     const b = network.server("b").restart();
     network.isolate("a").elect("b");
-    expect(inForce(b)).toBe("b");
+    expect(activeOn(b)).toBe("b");
     expect(b.propose("x").applied.at(-1)).toMatchObject({ command: "x" });
   });
 
@@ -456,14 +456,14 @@ describe("later leaders", () => {
     const network = cluster("abc", "de");
     const a = network.server("a");
     change(a, { add: "de", remove: "bc" });
-    network.drops = (message) => message.from === "a" && inForce(a) !== "abc";
+    network.drops = (message) => message.from === "a" && activeOn(a) !== "abc";
     network
       .settle()
       .heal()
       .isolate("a")
       .advance(10 * ELECTION_MS);
     const leaders = network.all().filter((each) => each !== a && each.role === "leader");
-    expect(leaders.map(inForce)).toEqual(["ade"]);
+    expect(leaders.map(activeOn)).toEqual(["ade"]);
   });
 });
 
@@ -495,7 +495,7 @@ describe("removal", () => {
     change(network.server("a"), { learners: "a" });
     network.settle();
     const leaders = network.all().filter(({ role }) => role === "leader");
-    expect(leaders.map(inForce)).toEqual(["bc+a"]);
+    expect(leaders.map(activeOn)).toEqual(["bc+a"]);
     expect(network.server("a").state.leader).toBe(leaders[0]?.id);
     expect(isRemovedNow(network.server("a"))).toBe(false);
   });
@@ -522,13 +522,13 @@ describe("removal", () => {
     network.drops = ({ from: sender, to }) =>
       [sender, to].some((id) => "abc".includes(id)) && a.raft.status().commitIndex === 4;
     network.settle();
-    expect(inForce(a)).toBe("de");
+    expect(activeOn(a)).toBe("de");
     network.isolate("a", "b", "c").advance(10 * ELECTION_MS);
     expect(
       network
         .all()
         .filter(({ role }) => role === "leader")
-        .map(inForce),
+        .map(activeOn),
     ).toContain("de");
   });
 
@@ -543,14 +543,14 @@ describe("removal", () => {
     a.step(input).release("turns");
     for (const id of ["b", "c"]) a.receive(from(id, 1).agrees(5));
     expect(a.role).toBe("follower");
-    expect(inForce(a)).toBe("bc");
+    expect(activeOn(a)).toBe("bc");
   });
 
   test("rule 88: the leadership does not go to a new member that has died during the change", () => {
     const network = cluster("abc", "d");
     const a = network.server("a");
     change(a, { add: "d", remove: "a" });
-    network.drops = ({ from: sender }) => sender === "d" && inForce(a) !== "abc";
+    network.drops = ({ from: sender }) => sender === "d" && activeOn(a) !== "abc";
     network.settle();
     expect(a.role).toBe("follower");
     expect(["b", "c"].map((id) => network.server(id).role)).toContain("leader");
@@ -560,7 +560,7 @@ describe("removal", () => {
     const network = cluster("abcd");
     const a = network.server("a");
     change(a, { remove: "d" });
-    network.drops = ({ from: sender, to }) => sender === "a" && to !== "b" && inForce(a) === "abc";
+    network.drops = ({ from: sender, to }) => sender === "a" && to !== "b" && activeOn(a) === "abc";
     network.settle().heal().isolate("a").elect("b").beat("b");
     expect(isRemovedNow(network.server("d"))).toBe(true);
   });
@@ -587,7 +587,7 @@ describe("removal", () => {
     change(a, { add: "e" });
     network.settle();
     expect(change(a, { add: "d" })).toBe("contradiction");
-    expect(inForce(a)).toBe("abe");
+    expect(activeOn(a)).toBe("abe");
     expect(isRemovedNow(a.restart())).toBe(false);
     expect(isRemoved(a.state.configurations, a.state.commitIndex, "d")).toBe(true);
   });
@@ -605,14 +605,14 @@ describe("removal", () => {
     const d = network.server("d");
     const found = new Set<string>();
     network.drops = () => {
-      found.add(`${inForce(d)} ${isRemovedNow(d)}`);
+      found.add(`${activeOn(d)} ${isRemovedNow(d)}`);
       return false;
     };
     network.settle().beat("a");
     expect([...found].slice(0, 4)).toEqual(
       ["", "ab", "abc", "abcd|abc"].map((shape) => `${shape} false`),
     );
-    expect(inForce(network.server("d"))).toBe("abcd");
+    expect(activeOn(network.server("d"))).toBe("abcd");
   });
 });
 
@@ -628,13 +628,13 @@ test("rule 17: a new member without a vote does not block the election with its 
     [message.from, message.to].includes("a") ||
     (message.type === "AppendEntries" && message.to === "c");
   network.elect("b");
-  expect([a, c, d].map(inForce)).toEqual(["abcd|abc", "abc", "abc"]);
+  expect([a, c, d].map(activeOn)).toEqual(["abcd|abc", "abc", "abc"]);
   expect([a, c, d].map(({ state }) => lastEntryId(state.log).term)).toEqual([1, 1, 2]);
 
   network.heal().drops = (message) => [message.from, message.to].includes("b");
   network.advance(20 * ELECTION_MS);
 
-  expect([a, c, d].map(inForce)).toEqual(["abcd", "abcd", "abcd"]);
+  expect([a, c, d].map(activeOn)).toEqual(["abcd", "abcd", "abcd"]);
 });
 
 test.each([

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import type { RaftState } from "../../../../src/raft/core/state.ts";
-import { change, inForce } from "../support/change.ts";
+import { change, activeOn } from "../support/change.ts";
 import { Network } from "../support/network.ts";
 import { from } from "../support/say.ts";
 import { ELECTION_MS, HEARTBEAT_MS, Server, type Setup } from "../support/server.ts";
@@ -130,7 +130,7 @@ test("a leader that a change has removed has no lease, because the last voter ma
   const a = leaderInAgreement({ voters: "ab" });
   change(a, { remove: "a" });
   for (const index of [2, 3]) a.receive(from("b", 1).agrees(index));
-  expect(inForce(a)).toBe("b");
+  expect(activeOn(a)).toBe("b");
   a.read(0, true);
   a.receive(from("b", 1).heartbeatResponse(a.state.leadership?.round, PROMISE_MS));
   expect(answersAtOnce(a)).toBe(false);

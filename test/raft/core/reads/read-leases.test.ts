@@ -1,7 +1,7 @@
 /** Read leases: while a member holds one, its log has every committed entry. */
 
 import { describe, expect, test } from "vitest";
-import { cancel, change, inForce } from "../support/change.ts";
+import { cancel, change, activeOn } from "../support/change.ts";
 import { Network, type NetworkSetup } from "../support/network.ts";
 import { from } from "../support/say.ts";
 import { ELECTION_MS, HEARTBEAT_MS, type Server } from "../support/server.ts";
@@ -139,10 +139,10 @@ describe("rule 115: a read lease ends within the lease of the leader", () => {
       const a = network.server("a");
       change(a, letters);
 
-      for (let ms = 0; ms < ELECTION_MS && inForce(a).includes("abc"); ms += 1)
+      for (let ms = 0; ms < ELECTION_MS && activeOn(a).includes("abc"); ms += 1)
         read(network, "a", 1);
 
-      expect(inForce(a)).toMatch(/^b(\+ac)?$/);
+      expect(activeOn(a)).toMatch(/^b(\+ac)?$/);
       expect(holds(a)).toBe(false);
     },
   );
@@ -182,7 +182,7 @@ describe("rule 116: the leader does not end its own lease while a read lease las
       const holders = read(network, "ab", 1).all().filter(holds);
       if (a.lastIndex > first + 1) expect(holders).toEqual([]);
     }
-    expect([inForce(a), isDone()]).toEqual(["abde", false]);
+    expect([activeOn(a), isDone()]).toEqual(["abde", false]);
     read(network.heal(), "ab", 4 * HEARTBEAT_MS);
 
     expect(isDone()).toBe(true);

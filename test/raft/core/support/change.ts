@@ -35,14 +35,14 @@ export function cancel(server: Server): ChangeAnswer | undefined {
 }
 
 /**
- * Returns the configuration in force, for example `abc` for three voters, `abd|abc` for a joint configuration, and
+ * Returns the active configuration, for example `abc` for three voters, `abd|abc` for a joint configuration, and
  * `abc+x` if there is also a learner.
  */
-export function inForce(server: Server): string {
+export function activeOn(server: Server): string {
   return shapeOf(server.raft.status().configuration);
 }
 
-/** Returns all configurations in the log of a server, in the form of `inForce`. */
+/** Returns all configurations in the log of a server, in the form of `activeOn`. */
 export function steps(server: Server): string[] {
   return server.state.configurations.map((each) => shapeOf(each.configuration));
 }

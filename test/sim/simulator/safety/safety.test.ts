@@ -29,7 +29,7 @@ import { checkCommit, checkStillDurable } from "../../../../sim/simulator/safety
 import {
   canDisagree,
   checkConfigurationChange,
-  checkConfigurationInForce,
+  checkActiveConfiguration,
 } from "../../../../sim/simulator/safety/configuration.ts";
 import { checkCandidate, checkVotesSoFar } from "../../../../sim/simulator/safety/election.ts";
 import { Ghost, type NodeView } from "../../../../sim/simulator/safety/ghost.ts";
@@ -630,17 +630,17 @@ describe("checks of the state of a node", () => {
   test("using a configuration that is not the latest in the log violates valid-configuration", () => {
     const state = openState();
     const next = changeTo(2, 1, configuration([1, 2, 3, 4]));
-    checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 1));
+    checkActiveConfiguration(ghost, viewOf(0), state, allOfTerm(1, 1));
     ghost.seen(next, 1);
     // The entry is no longer in the log, or never was.
-    checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 1));
-    checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(3, 2));
+    checkActiveConfiguration(ghost, viewOf(0), state, allOfTerm(1, 1));
+    checkActiveConfiguration(ghost, viewOf(0), state, allOfTerm(3, 2));
     expect(properties()).toEqual([]);
-    checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 2));
+    checkActiveConfiguration(ghost, viewOf(0), state, allOfTerm(1, 2));
     expect(properties()).toEqual(["valid-configuration"]);
     state.configurations = [...state.configurations, next];
-    checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 2));
-    checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 1));
+    checkActiveConfiguration(ghost, viewOf(0), state, allOfTerm(1, 2));
+    checkActiveConfiguration(ghost, viewOf(0), state, allOfTerm(1, 1));
     expect(properties()).toEqual(["valid-configuration", "valid-configuration"]);
   });
 
@@ -651,13 +651,13 @@ describe("checks of the state of a node", () => {
     const lastIncluded = { term: 1, index: 2 };
     state.snapshot = { ...state.snapshot, lastIncluded, configuration: next };
     state.configurations = [next];
-    checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 2));
+    checkActiveConfiguration(ghost, viewOf(0), state, allOfTerm(1, 2));
     expect(properties()).toEqual([]);
     const [start] = openState().configurations;
     if (start === undefined) return expect.fail();
     state.snapshot = { ...state.snapshot, configuration: start };
     state.configurations = [start];
-    checkConfigurationInForce(ghost, viewOf(0), state, allOfTerm(1, 2));
+    checkActiveConfiguration(ghost, viewOf(0), state, allOfTerm(1, 2));
     expect(properties()).toEqual(["valid-configuration"]);
   });
 

@@ -260,7 +260,7 @@ describe("store rule 372: flow.ran keeps the old path", () => {
 });
 
 describe("store rule 373: a job or a step that needs another release is parked", () => {
-  test("a canary's step that calls a new command is not repeated or refunded until its release is in force @slow", async () => {
+  test("a canary's step that calls a new command is not repeated or refunded until its release is active @slow", async () => {
     await db.deploy([nextShop], { members: 1 });
     await deploy((flow) => pay(flow).then(() => flow.step("ship", ship)));
 
@@ -381,7 +381,7 @@ const putWith =
     tx.table(db.table(machine, "users")).put("ann", { mail: name });
   };
 
-describe("store rule 375: a worker with the release in force takes what another release has parked", () => {
+describe("store rule 375: a worker with the active release takes what another release has parked", () => {
   test("a job that an old worker parks after the switch goes to a new worker @slow", async () => {
     await db.deploy([migrated]);
     await db.advance(10);
@@ -395,7 +395,7 @@ describe("store rule 375: a worker with the release in force takes what another 
     expect(log).toEqual(["old", "new"]);
   });
 
-  test("a job that the release in force parks, too, goes to no further worker", async () => {
+  test("a job that the active release parks, too, goes to no further worker", async () => {
     for (const machine of [nextShop, shop, shop, nextShop])
       await addWorker(() => (log.push(machine), misfit()), machine);
 

@@ -15,7 +15,7 @@ const canary = webOf(
 );
 
 function successorsOf(
-  inForce: Release,
+  active: Release,
   ready: readonly Release[],
   starting: readonly Release[],
   findings: readonly string[] = [],
@@ -27,7 +27,7 @@ function successorsOf(
     findings: at < ready.length ? [] : findings,
   }));
   const view = {
-    inForce,
+    active,
     begun: [],
     time: 0,
     instances,

@@ -32,7 +32,7 @@ const freezing = defineMachine("bank", {
   },
 });
 
-describe("store rule 153: a release comes into force when two thirds of the instances have it", () => {
+describe("store rule 153: a release becomes active when two thirds of the instances have it", () => {
   test.each([
     ["without versions, the third total is wrong", oldBilling(), newBilling(), [100, 200, 100]],
     ["with versions, no write is lost", V1, V2, [100, 200, 300]],
@@ -52,7 +52,7 @@ describe("store rule 153: a release comes into force when two thirds of the inst
   });
 
   test("one new member runs nothing, even as the leader, and can be taken back", async () => {
-    const { cluster, db, done, deploy, lead, inForce } = await start([V1]);
+    const { cluster, db, done, deploy, lead, activeVersion } = await start([V1]);
     await done(db.use(V1).add(100));
 
     await deploy("n3", [V2]);
@@ -61,9 +61,9 @@ describe("store rule 153: a release comes into force when two thirds of the inst
     await deploy("n3", [V1]);
 
     expect((await done(db.get("billing/totals/all"))).value).toBe(200);
-    expect(await inForce()).toBe(1);
+    expect(await activeVersion()).toBe(1);
     expect(cluster.log.join()).toMatch(
-      /hands over to n[12], because this member has the release \w+, while \w+ is in force/,
+      /hands over to n[12], because this member has the release \w+, while \w+ is active/,
     );
   });
 
@@ -77,17 +77,17 @@ describe("store rule 153: a release comes into force when two thirds of the inst
   });
 
   test("a silent instance counts against the new side of blue-green, which needs a promotion @slow", async () => {
-    const { cluster, clock, db, done, deploy, inForce } = await start([V1], { size: 4 });
+    const { cluster, clock, db, done, deploy, activeVersion } = await start([V1], { size: 4 });
     for (const id of ["n3", "n4"]) await deploy(id, [V2]);
     await cluster.shutDown("n2");
     await clock.advance(5000);
-    expect(await inForce()).toBe(1);
+    expect(await activeVersion()).toBe(1);
 
     const { id } = releaseOf([V2]);
     await done(partsOf(db).leases.calls.call({ type: "steer-release", action: "promote", id }));
     await deploy("n2", [V1]);
 
-    expect(await inForce()).toBe(2);
+    expect(await activeVersion()).toBe(2);
   });
 
   test("a single member runs its new version at once", async () => {
@@ -100,7 +100,7 @@ describe("store rule 153: a release comes into force when two thirds of the inst
   });
 });
 
-describe("store rule 154: apply refuses the effects of a release that is not in force", () => {
+describe("store rule 154: apply refuses the effects of a release that is not active", () => {
   const parts = [{ reads: [], operations: [], outcome: { type: "returned" } }] as const;
   const [first, second] = [releaseOf([V1]), releaseOf([V2])];
 
@@ -153,7 +153,7 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     for (const id of ["n2", "n3"]) await deploy(id, [V2]);
     const db = connect("n1");
 
-    expect((await done(db.status())).note).toMatch(/^has the release \w+, while \w+ is in force$/);
+    expect((await done(db.status())).note).toMatch(/^has the release \w+, while \w+ is active$/);
     expect((await done(db.use(V1, { consistency: "local" }).total())).code).toBe("new");
     expect((await done(db.status())).note).toBeUndefined();
   });
@@ -202,9 +202,9 @@ describe("store rule 155: other members pass calls on and hand over", () => {
 
 describe("store rule 156: adding or removing a command fails no call", () => {
   test("a canary runs all commands from the first call of its new one, until it is withdrawn @slow", async () => {
-    const { cluster, db, done, deploy, lead, inForce } = await start([plain]);
+    const { cluster, db, done, deploy, lead, activeVersion } = await start([plain]);
     await deploy("n3", [freezing]);
-    expect(await inForce()).toBe(1);
+    expect(await activeVersion()).toBe(1);
 
     await done(db.use(freezing).freeze());
     await lead("n1");
@@ -228,14 +228,14 @@ describe("store rule 156: adding or removing a command fails no call", () => {
   });
 
   test("a removed command works until its last instance has stopped @slow", async () => {
-    const { db, done, deploy, inForce } = await start([freezing]);
+    const { db, done, deploy, activeVersion } = await start([freezing]);
 
     for (const id of ["n1", "n2"]) await deploy(id, [plain]);
-    expect(await inForce()).toBe(2);
+    expect(await activeVersion()).toBe(2);
     await done(db.use(freezing).freeze());
     await deploy("n3", [plain]);
 
-    expect(await inForce()).toBe(1);
+    expect(await activeVersion()).toBe(1);
   });
 
   test("a canary that has fallen silent is replaced within four seconds, and takes over only once more @slow", async () => {
@@ -265,7 +265,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
   });
 });
 
-describe("store rule 157: the commonest release follows if the one in force cannot run", () => {
+describe("store rule 157: the commonest release follows if the active one cannot run", () => {
   test("releases do not alternate while the instances stay the same @slow", async () => {
     const { cluster, clock, db, done, deploy } = await start([named("a", 9)]);
     for (const number of [1, 2, 3]) await deploy(`n${number}`, [named("a", number)]);
@@ -333,9 +333,9 @@ describe("store rule 159: a program can list the releases, and wait for the end 
     await deploy("n3", [freezing]);
 
     expect(await done(db.listReleases())).toMatchObject([
-      { isInForce: true, changes: [], instances: [{ id: "n1" }, { id: "n2" }] },
+      { isActive: true, changes: [], instances: [{ id: "n1" }, { id: "n2" }] },
       {
-        isInForce: false,
+        isActive: false,
         changes: ["adds the command bank.freeze"],
         instances: [{ id: "n3", state: "ready" }],
       },
@@ -360,7 +360,7 @@ describe("the messages of a rollout", () => {
 
     await done(db.use(freezing).freeze());
 
-    expect(await remarks()).toContain("stop all instances of the release in force");
+    expect(await remarks()).toContain("stop all instances of the active release");
   });
 
   test("a migration reports its end and the outdated instances, but no index that it leaves unchanged @slow", async () => {

@@ -39,7 +39,7 @@ test("an operator sees why an instance is held, accepts it, and promotes its rel
     code: 1,
     stderr: expect.stringContaining(`no instance of the release ${id} is held`),
   });
-  expect((await release("promote")).stdout).toBe(`The release ${id} is in force.\n`);
+  expect((await release("promote")).stdout).toBe(`The release ${id} is active.\n`);
 });
 
 test.for([

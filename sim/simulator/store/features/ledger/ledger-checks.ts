@@ -4,8 +4,8 @@
  *
  * `serializable-commands`: every answer is true at some moment of its call, and a command reads the values that the keys have just before its writes. So all
  * calls are linearizable, in the order of the log. `atomic-commands`: a call takes effect at most once, with all writes and jobs of one run. Its result is
- * that of this run, and a rejected call has no effect. `writes-by-current-release`: only a run of the version in force takes effect. `answers-by-current-release`: each answer comes from the
- * version that is in force at its moment.
+ * that of this run, and a rejected call has no effect. `writes-by-current-release`: only a run of the active version takes effect. `answers-by-current-release`: each answer comes from the
+ * version that is active at its moment.
  */
 
 import type { LogIndex } from "../../../../../src/raft/core/types.ts";
@@ -98,7 +98,7 @@ export class LedgerChecks {
     else
       report(
         "answers-by-current-release",
-        `version ${version} was not in force while the store had these values`,
+        `version ${version} was not active while the store had these values`,
       );
   }
 
@@ -125,9 +125,9 @@ export class LedgerChecks {
     const text = `the run ${JSON.stringify(run)} has taken effect at index ${index}`;
     const before = this.#labelsAt(index - 1);
     const after = this.#labelsAt(index);
-    const inForce = this.#labelAt(VERSION_CELL, index);
-    if ((run.read[VERSION_CELL] ?? inForce) !== inForce)
-      this.#report("writes-by-current-release", `${text}, but version ${inForce} is in force`);
+    const active = this.#labelAt(VERSION_CELL, index);
+    if ((run.read[VERSION_CELL] ?? active) !== active)
+      this.#report("writes-by-current-release", `${text}, but version ${active} is active`);
     else if (!this.#isTrueAt(index - 1, run.read))
       this.#report(
         "serializable-commands",

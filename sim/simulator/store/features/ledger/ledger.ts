@@ -127,7 +127,7 @@ async function contend(process: Process): Promise<Step> {
   );
 }
 
-/** Makes commands in three loops until the deadline, so that some are in flight when a version comes into force. */
+/** Makes commands in three loops until the deadline, so that some are in flight when a version becomes active. */
 async function callSteadily(process: Process): Promise<Step> {
   const { clock, number, ending, timeoutMs } = process;
   const deadline = clock.now() + timeoutMs;

@@ -142,7 +142,7 @@ export function firstBuildMs({ durationMs }: Schedule): number {
   return Math.floor(durationMs / 10);
 }
 
-/** Returns from when on the builds of the deployed version differ. By then, that version is usually in force. */
+/** Returns from when on the builds of the deployed version differ. By then, that version is usually active. */
 export function lateBuildsMs({ durationMs }: Schedule): number {
   return Math.floor(durationMs * 0.8);
 }

@@ -3,7 +3,7 @@
  *
  * - `indexes-match-rows`: the entries of each member equal a scan of the rows.
  * - `correct-index-reads`, `reads-migrated-once`: each read through an index or a table is true at one moment of its call, or inside its command.
- * - `index-constraints-hold`, `used-indexes-stay`: no index of the release in force gets a forbidden duplicate, or is dropped.
+ * - `index-constraints-hold`, `used-indexes-stay`: no index of the active release gets a forbidden duplicate, or is dropped.
  * - `correct-results`: a write has taken effect if its caller is told so, and a command has the writes and the result of the slow way.
  * - `rows-migrated-once`: each stored row has passed the migrations that have begun.
  * - `unknown-fields-kept`: it has the values of its creator, and none from a request.
@@ -97,8 +97,8 @@ export class TableChecks {
     if (program) machines.listeners.push((entry) => this.#follow(program, entry.index));
   }
 
-  /** The indexes of the release in force. */
-  get inForce(): readonly IndexTarget[] {
+  /** The indexes of the active release. */
+  get active(): readonly IndexTarget[] {
     return this.#machines.model.store.releases.at(-1)?.release.indexes ?? [];
   }
 
@@ -263,11 +263,11 @@ export class TableChecks {
           "indexes-migrated",
           `${name} is complete at index ${at}, but has ${differenceOf(places(awaited), places(upToDate(awaited)))}`,
         );
-      if (!this.inForce.some((each) => each.name === name)) continue;
+      if (!this.active.some((each) => each.name === name)) continue;
       if (index === undefined)
         this.#report(
           "used-indexes-stay",
-          `${name} is dropped at index ${at}, but its release is in force`,
+          `${name} is dropped at index ${at}, but its release is active`,
         );
       for (const { equal } of kind === "unique" ? placed(current) : []) {
         const count = isComplete(equal) ? placed(current, equal).length : 0;

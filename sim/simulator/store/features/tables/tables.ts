@@ -372,7 +372,7 @@ function list(each: Visit): Promise<Step> {
   });
 }
 
-/** `indexes-get-ready`: each index gets ready or is dropped, and refuses writes only while the release in force or a ready instance has it. */
+/** `indexes-get-ready`: each index gets ready or is dropped, and refuses writes only while the active release or a ready instance has it. */
 async function complete(process: Process): Promise<Step> {
   const { store, clock, timeoutMs } = process;
   const deadline = clock.now() + (2 * timeoutMs) / 3;
@@ -382,14 +382,14 @@ async function complete(process: Process): Promise<Step> {
     const added = releases
       .filter((each) => each.instances.some(({ state }) => state === "ready"))
       .flatMap(({ changes }) => changes.filter((text) => text.startsWith("adds")));
-    let inForce: readonly IndexDefinition[] = [];
+    let active: readonly IndexDefinition[] = [];
     await process.track("look at the log", async () =>
-      says("has looked", (scene) => void (inForce = scene.checksOf(TableChecks).inForce)),
+      says("has looked", (scene) => void (active = scene.checksOf(TableChecks).active)),
     );
     const isStale = ({ name, isEnforced }: IndexInfo) =>
       isEnforced &&
       !added.some((text) => text.includes(`.${name} (`)) &&
-      !inForce.some((each) => each.name === name);
+      !active.some((each) => each.name === name);
     return all.filter((each) => each.state !== "ready" || isStale(each));
   };
   for (; ; await pause(clock, 250)) {

@@ -74,7 +74,7 @@ export const machines: Tour = async ({ store, clock, rng }, name) => {
   expect("the number of published jobs", (await queue.status()).waiting, 1);
   expect("the result of destroy", await queue.destroy(), true);
   const [release] = await store.listReleases();
-  expect("the first release in the list", release?.isInForce, true);
+  expect("the first release in the list", release?.isActive, true);
   // The members may keep different releases forever.
   await store.waitForRelease({ timeoutMs: 100 }).catch(() => undefined);
 };

@@ -22,7 +22,7 @@ import type { Feature } from "../feature.ts";
 import { replacing } from "../plans.ts";
 
 const PARCELS = "parcels";
-const EARLY = "the release is not in force";
+const EARLY = "the release is not active";
 const RETRIES = { maxAttempts: 100, backoff: { baseMs: 50, maxMs: 200 } };
 
 /** The calls of each revision. The careful one inserts a step with `flow.ran`. The careless one renames a step, and adds a branch. The plain one is no workflow. */
@@ -75,7 +75,7 @@ export const revisions: Feature = {
 async function* dispatch(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, number, ending, kill } = process;
   const revision = rng.pick(["plain", "old", "careful", "careless"] as const);
-  // Some workers have the release that is in force now.
+  // Some workers have the release that is active now.
   const [release] =
     (rng.chance(500_000) && (await store.listReleases({ timeoutMs: 500 }).catch(ignoreFault))) ||
     [];
