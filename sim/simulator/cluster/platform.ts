@@ -313,8 +313,9 @@ export class Platform {
     const { voters, wrongAnswerPpm } = model;
     const hasSuccessor = (): boolean => this.#staying(process, true).length >= voters;
     // An instance that never finds the cluster cannot take over.
-    const mayHurry = isHasty && !(isGentle && wrongAnswerPpm > 0) && this.#ghost.leaders.size > 0;
-    const isEnough = this.#staying(process, !mayHurry).length >= voters;
+    const mayLeaveEarly =
+      isHasty && !(isGentle && wrongAnswerPpm > 0) && this.#ghost.leaders.size > 0;
+    const isEnough = this.#staying(process, !mayLeaveEarly).length >= voters;
     if (!isEnough && (downMs === undefined || isGentle)) return false;
     const hadSuccessor = hasSuccessor();
     const onStopped = (): void => {

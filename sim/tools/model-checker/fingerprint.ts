@@ -7,7 +7,7 @@
  * - heartbeat rounds and leases, because there are no reads
  * - the progress by which a leader judges its health, because it is never checked
  * - which leader a cluster time is from, because all of them are 0
- * - the names of the servers, because their behaviour does not depend on names (`Naming`), unless they can hurry
+ * - the names of the servers, because their behaviour does not depend on names (`Naming`), unless they have fast failover
  */
 
 import type { Message } from "../../../src/raft/core/message.ts";

@@ -51,8 +51,8 @@ export type Move =
 
 export type ServerOptions = Pick<RaftOptions, "preVote" | "checkQuorum">;
 
-/** Whether followers with these options hurry if their leader is gone. */
-export function canHurry({ preVote, checkQuorum }: ServerOptions): boolean {
+/** Whether followers with these options start a fast failover if their leader is gone. */
+export function hasFastFailover({ preVote, checkQuorum }: ServerOptions): boolean {
   return preVote && checkQuorum;
 }
 
@@ -136,12 +136,12 @@ export function afterMove(
 
 /**
  * Removes what makes no difference to a server that does not lead, so that fewer states differ. It needs to know its leader
- * only for reads, to hurry, and to check that a term has one leader, which is `one-leader-per-term` here. It finds its entries on the disk, as after a
+ * only for reads, for a fast failover, and to check that a term has one leader, which is `one-leader-per-term` here. It finds its entries on the disk, as after a
  * restart.
  */
 function simplify(state: RaftState): void {
   if (state.role === "leader") return;
-  if (!canHurry(state.options)) state.leader = undefined;
+  if (!hasFastFailover(state.options)) state.leader = undefined;
   // A silent leader has the same effect as the move `peerGone`.
   state.silenceDeadline = Infinity;
   state.suspect = undefined;

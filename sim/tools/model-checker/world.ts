@@ -12,7 +12,7 @@ import { Sites, type Effect, type Sequence, type Site } from "./sites.ts";
 import { Violation } from "./violation.ts";
 import { checkMove, checkPair, checkStillDurable, losesEntries } from "./world-properties.ts";
 import type { Past } from "./world-properties.ts";
-import { canHurry, type Move } from "./server.ts";
+import { hasFastFailover, type Move } from "./server.ts";
 
 /** One move of one server. */
 export interface Step {
@@ -55,8 +55,8 @@ export class Worlds {
   constructor(setup: Setup) {
     const beginning = beginningOf(setup);
     const ids = beginning.servers.map(({ id }) => id);
-    // Servers that hurry compare their names.
-    const namings = canHurry(setup.options) ? [new Map()] : symmetriesOf(beginning);
+    // In a fast failover, servers compare their names.
+    const namings = hasFastFailover(setup.options) ? [new Map()] : symmetriesOf(beginning);
     const left = amountOf(setup.budget);
     const isEager = setup.isEager === true;
     this.#members = new Members(ids, namings, isEager);

@@ -2,8 +2,8 @@
  * Leader election (sections 5.2 and 5.4.1) with PreVote (thesis 9.6). A server that has recently heard from a leader
  * does not vote: this is called stickiness (thesis 4.2.3).
  *
- * A follower "hurries" (starts an election early) if its leader is gone or silent: it stops being sticky, and asks for pre-votes within
- * milliseconds. The leader may be alive, so a hurrying server still needs the pre-votes of a majority, and keeps its promise (`lease.ts`).
+ * A follower starts a fast failover (an early election) if its leader is gone or silent: it stops being sticky, and asks for pre-votes within
+ * milliseconds. The leader may be alive, so the follower still needs the pre-votes of a majority, and keeps its promise (`lease.ts`).
  */
 
 import { assert } from "./assert.ts";
@@ -20,8 +20,8 @@ import {
   becomeFollower,
   becomeLeader,
   becomePreCandidate,
-  isHurrying,
-  mayHurry,
+  isInFastFailover,
+  allowsFastFailover,
   OVERDUE_HEARTBEATS,
   setElectionDeadline,
 } from "./role.ts";
@@ -90,7 +90,7 @@ export function onElectionTimeout(state: RaftState): void {
  * `leaderGraceMs` have passed since the leader's last message.
  */
 export function onPeerGone(state: RaftState, peer: NodeId): void {
-  const isLeader = state.role === "follower" && peer === state.leader && mayHurry(state);
+  const isLeader = state.role === "follower" && peer === state.leader && allowsFastFailover(state);
   // The time that a process needs to restart says nothing about its pauses.
   if (isLeader || peer === state.suspect?.id) state.suspect = { id: peer, since: -Infinity };
   if (!isLeader) return;
@@ -105,7 +105,7 @@ export function onPeerGone(state: RaftState, peer: NodeId): void {
 export function checkSilence(state: RaftState): void {
   const { leader, now, options } = state;
   if (leader === undefined || now < state.silenceDeadline) return;
-  if (state.suspect?.id === leader) return hurry(state, leader);
+  if (state.suspect?.id === leader) return startFastFailover(state, leader);
 
   const overdueMs = OVERDUE_HEARTBEATS * options.heartbeatIntervalMs;
   const limitMs = Math.max(
@@ -155,13 +155,13 @@ function recentSilenceMs({ longestSilence: { ms, at }, now }: RaftState): number
 }
 
 /** Gives up on the leader `peer` and schedules an early election. The voters start their elections one after the other, ordered by id. */
-function hurry(state: RaftState, peer: NodeId): void {
+function startFastFailover(state: RaftState, peer: NodeId): void {
   const { options, earlyPreVote } = state;
   const freeAt = Math.max(state.now, state.promisedUntil);
   const rank = otherVoters(state).filter((id) => id !== peer && id < options.id).length;
   state.leader = undefined;
   state.stickyUntil = state.promisedUntil;
-  state.hurriesUntil = freeAt + options.electionTimeoutMs;
+  state.fastFailoverUntil = freeAt + options.electionTimeoutMs;
   setElectionDeadline(state, freeAt + rank * RANK_PART * options.electionTimeoutMs);
   // Its sender gave up a moment earlier, and still waits for a majority.
   if (earlyPreVote !== undefined) onPreVote(state, earlyPreVote);
@@ -213,7 +213,7 @@ export function onPreVote(state: RaftState, message: PreVote): void {
   const hasLeader = isExcused || isSticky(state, message.from);
   if (hasLeader && state.role === "follower") state.earlyPreVote = message;
   const isOpen = mayVote(state) && message.term > state.currentTerm && !hasLeader;
-  const isRace = isOpen && isHurrying(state) && state.role !== "candidate";
+  const isRace = isOpen && isInFastFailover(state) && state.role !== "candidate";
   const goesFirst = isRace && isBetterCandidate(state, message);
   const voteGranted = isOpen && !goesFirst && isUpToDate(message.lastLog, requiredEntry(state));
   if (goesFirst) {
@@ -290,7 +290,7 @@ export function onRequestVoteResponse(state: RaftState, message: RequestVoteResp
 
 /**
  * Whether to refuse a vote because a leader exists (thesis 4.2.3). That is the case if this server leads, or has heard from a leader within
- * the minimum election timeout. A new term or a restart does not shorten that time. `hurry` shortens it only if no leader lease relies on it. A
+ * the minimum election timeout. A new term or a restart does not shorten that time. A fast failover shortens it only if no leader lease relies on it. A
  * request from the last leader is not refused, because a leader that asks for votes has stepped down. Without CheckQuorum, only a promise
  * from before a restart counts.
  */

@@ -110,7 +110,7 @@ export interface ExtendedCluster extends LedCluster {
   readonly wallTime?: number | undefined;
   readonly members?: LedMembers | undefined;
   /** Asks for the next call as soon as the command of this call has been applied. */
-  readonly hurry?: () => void;
+  readonly callSoon?: () => void;
   /** Asks for the next call at once, because a command has become ready. */
   readonly wake?: () => void;
   /** Makes a local read, with which a later call can be prepared. */

@@ -17,12 +17,12 @@ export class LeaderTaskCaller {
   #calledInTerm = 0;
   /** Whether the last command from `whileLeading` has no result yet. */
   #isWaiting = false;
-  #isHurried = false;
+  #wantsCallSoon = false;
   /** Ends the wait for a command. A failure needs no retry: `whileLeading` returns the command again if it is still due. */
   readonly #handler: CompletionHandler<unknown> = {
     completed: () => {
       this.#isWaiting = false;
-      if (this.#isHurried) this.#calledAt = -Infinity;
+      if (this.#wantsCallSoon) this.#calledAt = -Infinity;
     },
     failed: () => void (this.#isWaiting = false),
   };
@@ -44,7 +44,7 @@ export class LeaderTaskCaller {
     if (this.#driver.availability.waitingFor !== undefined) return;
     this.#calledAt = now;
     this.#calledInTerm = term;
-    this.#isHurried = false;
+    this.#wantsCallSoon = false;
     const command = this.#call({
       term,
       time: clusterTimeNow(raft.state, leadership),
@@ -52,7 +52,7 @@ export class LeaderTaskCaller {
       wallTime: parts.clocks.agreedTime(),
       logger: this.#settings.logger,
       members: parts.announcements.membersOf(leadership),
-      hurry: () => void (this.#isHurried = true),
+      callSoon: () => void (this.#wantsCallSoon = true),
       wake: () => {
         this.#calledAt = -Infinity;
         this.#driver.report({ type: "tick" });

@@ -25,7 +25,7 @@ export class Ticks {
 
   /** Returns a tick, or the `other` command that is due. They take turns while much is due, because only a tick renews the budget. */
   commandDue(
-    { time, wallTime, hurry }: Pick<ExtendedCluster, "time" | "wallTime" | "hurry">,
+    { time, wallTime, callSoon }: Pick<ExtendedCluster, "time" | "wallTime" | "callSoon">,
     idleMs: number,
     other: () => StoreCommand | undefined,
   ): StoreCommand | undefined {
@@ -36,7 +36,7 @@ export class Ticks {
         expiry.isDue(time, wallTime ?? -1) || (idleMs >= MAX_IDLE_MS && expiry.hasDeadlines);
       return other() ?? (isDue ? { type: "tick" } : undefined);
     }
-    hurry?.();
+    callSoon?.();
     // The period is odd, because the build of an index takes every second turn.
     const command = (this.#turns += 1) % 3 === 0 ? other() : undefined;
     if (command !== undefined) return command;

@@ -100,7 +100,7 @@ export class TestClock extends VirtualClock {
   }
 
   /** Makes all timers fire by themselves from now on, as short timers do. */
-  hurry(): void {
+  fastForward(): void {
     this.#maxPauseMs = Infinity;
   }
 

@@ -266,7 +266,7 @@ class Instance extends Client implements TestInstance {
     this.#world.clients.delete(this);
     for (const lease of this.#leases) this.#world.onEnded(`${lease}/`);
     // A worker waits a while for handlers that ignore their signal.
-    this.clock.hurry();
+    this.clock.fastForward();
     await this.#world.loop.run();
   }
 }

@@ -163,8 +163,8 @@ test.for([1, 2, 3])(
   "arbitrary JSON and bytes get no 500 at any route, and a request that gets 400 leaves no entry in the log: part %i of 3 (http rule 4)",
   async (part) => {
     const { front } = await start();
-    const hurry = setInterval(() => front.timers().forEach((fire) => fire()), 10);
-    onTestFinished(() => clearInterval(hurry));
+    const firing = setInterval(() => front.timers().forEach((fire) => fire()), 10);
+    onTestFinished(() => clearInterval(firing));
     const invalid: [name: string, body: string | Uint8Array][] = [];
 
     for (const [name, { request }] of Object.entries(ROUTES).filter(

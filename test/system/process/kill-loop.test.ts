@@ -137,7 +137,7 @@ test(
       await load.untilAcknowledged(ledger.count("acknowledged") + more, PATIENCE_MS);
     };
     /** Makes all writers write without a rest, so that the next kill interrupts many writes. */
-    const hurry = async (least: number): Promise<void> => {
+    const speedUp = async (least: number): Promise<void> => {
       load.restMs = 0;
       await progress(least, 50);
     };
@@ -161,8 +161,8 @@ test(
         await progress();
         const victim = VICTIMS[round % VICTIMS.length] ?? "leader";
         if (victim === "restoring") for (const id of killed) await untilFlushed(running, id);
-        await hurry(100);
-        killed = await killMembers(running, victim, killed, onKill, () => hurry(0));
+        await speedUp(100);
+        killed = await killMembers(running, victim, killed, onKill, () => speedUp(0));
         // After a flush, the leader no longer has the commands that a follower has missed.
         if (victim === "catching-up") await progress(2 * FLUSH_ENTRIES * WRITERS);
         else if (victim !== "all") await progress();

@@ -44,7 +44,7 @@ export class IndexSteps {
   commandDue(cluster: ExtendedCluster, other: StoreCommand | undefined): StoreCommand | undefined {
     const mustYield = this.#hadTurn && other !== undefined;
     const own = mustYield ? undefined : (this.#declarationDue(cluster) ?? this.#stepDue(cluster));
-    if (own?.type === "declare-indexes") cluster.hurry?.();
+    if (own?.type === "declare-indexes") cluster.callSoon?.();
     this.#hadTurn = own !== undefined;
     return own ?? other;
   }

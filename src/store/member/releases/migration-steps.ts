@@ -49,7 +49,7 @@ export class MigrationSteps {
     if (this.#isBusy) return undefined;
     const step = this.#prepared.shift();
     // Other commands then get their turn within the same heartbeat.
-    if (step !== undefined) cluster.hurry?.();
+    if (step !== undefined) cluster.callSoon?.();
     else if (this.#runner.rollout.isActive && this.#releases.passes.length > 0)
       void this.#prepareAll(cluster);
     return step;

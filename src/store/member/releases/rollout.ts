@@ -143,7 +143,7 @@ export class Rollout {
   }
 
   /** Returns the command that activates another release, or that names this leader, if one is due. */
-  commandDue({ term, time, members, logger, hurry }: ExtendedCluster): StoreCommand | undefined {
+  commandDue({ term, time, members, logger, callSoon }: ExtendedCluster): StoreCommand | undefined {
     if (members === undefined) return undefined;
     if (term !== this.#term) this.#ledSince = time;
     if (term !== this.#term || this.isActive) this.#servedAt = time;
@@ -188,7 +188,7 @@ export class Rollout {
     if (next !== undefined) {
       logger?.info(`the release ${next.release.id} becomes active, because ${next.why}`);
       this.#servedAt = time;
-      hurry?.();
+      callSoon?.();
       return { ...this.beginning(next.release), isLost: next.isLost };
     }
     const successor = this.isActive ? undefined : members.handOver(membersWith(active));
@@ -201,7 +201,7 @@ export class Rollout {
     if (this.record.term === term && schemas === undefined) return undefined;
     // Its stamp would otherwise also date the last commands before an outage, which have the same cluster time.
     if (time === this.#ledSince) return undefined;
-    hurry?.();
+    callSoon?.();
     return { type: "take-over", term, ...(schemas && { schemas }) };
   }
 

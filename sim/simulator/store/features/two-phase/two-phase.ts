@@ -95,7 +95,9 @@ async function order(process: Process, orders: TwoPhase): Promise<Step> {
   const { clock, rng, note } = process;
   const databases = process.shared(Databases);
   const sources = rng.shuffled(DATABASES).slice(0, rng.chance(100_000) ? 1 : 2);
-  const flaw = rng.chance(250_000) ? rng.pick(["throws", "ignores", "hurries"] as const) : "none";
+  const flaw = rng.chance(250_000)
+    ? rng.pick(["throws", "ignores", "does-not-wait"] as const)
+    : "none";
   let own: Order | undefined;
   const run = async (tx: TwoPhaseTransaction): Promise<void> => {
     const { id } = tx;
@@ -106,7 +108,7 @@ async function order(process: Process, orders: TwoPhase): Promise<Step> {
     note(about([own], `begins ${id}`));
     tx.increment(counterOfOrder(id));
     const prepare = (source: string) => tx.prepare(source, () => undefined);
-    if (flaw === "hurries") for (const source of sources) void prepare(source);
+    if (flaw === "does-not-wait") for (const source of sources) void prepare(source);
     else if (flaw === "ignores") await Promise.allSettled(sources.map(prepare));
     else for (const source of sources) await prepare(source);
     if (rng.chance(300_000)) await pause(clock, rng.below(200));

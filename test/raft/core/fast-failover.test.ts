@@ -53,7 +53,7 @@ function grants(a: Server): readonly boolean[] {
   );
 }
 
-describe("rule 108: followers hurry if their leader is gone", () => {
+describe("rule 108: followers start a fast failover if their leader is gone", () => {
   test.each(["abc", "abcde"])("the first of the voters %s is elected at once", (voters) => {
     expect(leaders(tellAll(withoutLeader(voters), voters.slice(1)))).toBe("a1 b2");
   });
@@ -87,7 +87,7 @@ describe("rule 108: followers hurry if their leader is gone", () => {
     expect(a.reads).toEqual([{ batch: 7, index: undefined, refusal: "not leader" }]);
   });
 
-  test("a leader that was elected in a hurry and steps down waits for a whole election timeout", () => {
+  test("a leader that was elected in a fast failover and steps down waits for a whole election timeout", () => {
     const b = tellAll(withoutLeader(), "bc").server("b");
     b.receive(from("c", 5, "b").vote(false));
     expect(b.raft.deadline - b.now).toBeGreaterThanOrEqual(ELECTION_MS);
@@ -110,7 +110,7 @@ describe("rule 109: wrong news does not depose a leader", () => {
     );
   });
 
-  test("a message from the leader ends the hurry", () => {
+  test("a message from the leader ends the fast failover", () => {
     const a = tell(following(), "c").receive(from("c", 3).heartbeat());
     expect(a.state).toMatchObject({ role: "follower", leader: "c" });
     expect(a.state.electionDeadline - a.now).toBeGreaterThanOrEqual(ELECTION_MS);
@@ -131,7 +131,7 @@ describe("rule 109: wrong news does not depose a leader", () => {
   });
 });
 
-describe("rule 110: hurrying voters do not wait for each other or split the vote", () => {
+describe("rule 110: voters in a fast failover do not wait for each other or split the vote", () => {
   test("a pre-vote that arrives before the news is answered again", () => {
     const network = tellAll(withoutLeader(), "b");
     expect(leaders(network)).toBe("a1");
@@ -233,7 +233,7 @@ function patienceOf(a: Server): number {
 
 const heartbeat = from("c", 3).heartbeat();
 
-describe("rule 120: followers hurry if their leader is silent", () => {
+describe("rule 120: followers start a fast failover if their leader is silent", () => {
   test.each(["abc", "abcde"])("the voters %s elect a leader after three heartbeats", (voters) => {
     const network = withoutLeader(voters);
     expect(leaders(network.advance(3 * HEARTBEAT_MS - 1))).toBe("a1");
