@@ -151,8 +151,8 @@ groups:
         annotations:
           summary: 'A migration of {{ $labels.table }} has failed for some rows. "quorate release" names them.'
           guide: docs/guides/migrations.md
-      - alert: QuorateMisfits
-        expr: increase(quorate_misfit_reads_total[30m]) > 0
+      - alert: QuorateInvalidRows
+        expr: increase(quorate_invalid_row_reads_total[30m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

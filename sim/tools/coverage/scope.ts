@@ -125,7 +125,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/member/releases/check: #hasRows, #addLimit; store/protocol/define-machine: storedAs;
     store/member/releases/samples: coversNote, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn;
     store/member/releases/samples: isShown, counts, read, matters; store/member/releases/admission: isOld;
-    store/member/releases/rollout: #isMisfit; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
+    store/member/releases/rollout: #isInvalidRow; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
   "no generator yet: a storage on a key-value database, and some rare calls and errors": `
     raft/storage/key-value: *; raft/client/operation: unbatch; raft/node/backup-log: logChanged;
     raft/parts/discovery/discovery: resolve; raft/server/with-clients: attributed; raft/util/scope: errorWith;

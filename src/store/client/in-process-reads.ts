@@ -396,7 +396,7 @@ function tableOf(
   return {
     get(key) {
       const { value, migration } = read(keyIn(type.prefix, key));
-      // The member reports a misfit.
+      // The member reports an invalid row.
       return value === undefined ? value : readRow(type, key, value, migration, interrupt);
     },
     has: (key) => read(keyIn(type.prefix, key)).value !== undefined,

@@ -5,7 +5,7 @@ import { getHeapStatistics } from "node:v8";
 import { version } from "../../raft/util/environment.ts";
 import type { JobEvent } from "../client/jobs/attempt.ts";
 import type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
-import { misfits } from "../protocol/rows.ts";
+import { invalidRows } from "../protocol/rows.ts";
 import { Histogram, Metric, type Labels } from "./prometheus.ts";
 import { limitsReached } from "../../raft/util/bounds.ts";
 
@@ -186,12 +186,12 @@ export class Metrics {
     "quorate_lost_connections_total",
     "Connections to other members that were lost.",
   );
-  readonly #misfits = new Metric(
+  readonly #invalidRows = new Metric(
     "counter",
-    "quorate_misfit_reads_total",
+    "quorate_invalid_row_reads_total",
     "Reads of stored rows that do not fit their schema.",
   );
-  readonly #earlierMisfits = misfits.reads;
+  readonly #earlierInvalidRows = invalidRows.reads;
   readonly #twoPhase = new Metric(
     "counter",
     "quorate_two_phase_events_total",
@@ -262,7 +262,7 @@ export class Metrics {
 
   /** Returns all metrics in the text format of Prometheus. */
   text(): string {
-    this.#misfits.set({}, misfits.reads - this.#earlierMisfits);
+    this.#invalidRows.set({}, invalidRows.reads - this.#earlierInvalidRows);
     for (const [member, { clients, errors, ...totals }] of this.#traffic) {
       this.#clients.set({ member }, clients);
       for (const type of ["write", "read"] as const) {
@@ -310,7 +310,7 @@ export class Metrics {
       this.#certificateEnd,
       this.#retries,
       this.#disconnects,
-      this.#misfits,
+      this.#invalidRows,
       this.#twoPhase,
     ].join("");
   }

@@ -77,9 +77,9 @@ export function isSame(input: unknown, output: unknown): boolean {
 }
 
 /** Marks a row that its schema refuses. Any of its fields may be unknown, so one that is passed on and then stripped keeps its stored value. */
-export function markedMisfit(prefix: string, data: unknown): unknown {
+export function markedInvalid(prefix: string, data: unknown): unknown {
   if (!isContainer(data)) return data;
-  const copy = mapped(data, (part) => markedMisfit(prefix, part));
+  const copy = mapped(data, (part) => markedInvalid(prefix, part));
   if (Array.isArray(data)) return copy;
   return mark(copy, prefix, (written) =>
     Object.entries(data).filter(([name]) => fieldOf(written, name) !== undefined),

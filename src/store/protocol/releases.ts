@@ -177,7 +177,7 @@ export interface MigrationInfo {
   readonly state: "running" | "done";
   /** Number of rows that the pass has rewritten. It skips those that the new code has written first. */
   readonly rows: number;
-  /** Number of rows that stay unchanged, because a migration throws, or returns a misfit or a duplicate. Only the last migration of a table has any. */
+  /** Number of rows that stay unchanged, because a migration throws, or returns an invalid row or a duplicate. Only the last migration of a table has any. */
   readonly failedRows: number;
   /** Up to 20 of these rows. When all of them are corrected, the leader counts again and lists the next ones. */
   readonly failures: readonly { readonly key: string; readonly message: string }[];

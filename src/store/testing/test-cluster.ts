@@ -232,7 +232,7 @@ class Instance extends Client implements TestInstance {
     };
     const calls = new Calls(options, {}, STORE_NAME);
     const leases = new Set<number>();
-    // Each logger gets a misfit only once, so tests must not share one.
+    // Each logger gets an invalid row only once, so tests must not share one.
     const logger = Object.create(console) as Console;
     const settings = { ...calls.settings, leaseTtlMs: MAX_LEASE_TTL_MS, logger };
     super(calls, new ClientLeases(observed(storeCalls(calls), world, leases), settings));

@@ -60,7 +60,7 @@ const SAMPLES = 10_000;
 /** Number of lines with failed rows that an error names. */
 const NAMED_LINES = 100;
 
-/** A migration throws for a row, or returns a misfit. */
+/** A migration throws for a row, or returns an invalid one. */
 class FailedRow extends Error {}
 
 type Sample = readonly [line: number, shape: Item["shape"]];

@@ -253,7 +253,7 @@ const notes = defineState({
 });
 
 test("a member parses each input under faults, with random defaults and a class as input", async () => {
-  const misfits: unknown[] = [];
+  const invalidInputs: unknown[] = [];
 
   const { answered } = await simulate({
     ...SHORT,
@@ -262,12 +262,12 @@ test("a member parses each input under faults, with random defaults and a class 
     async workload({ propose, read }) {
       const id = await propose("add", { url: new URL("http://host/path") });
       expect(await read(({ hosts }) => hosts.get(id))).toBe("host");
-      await propose("add", { url: 7 as never }).catch((error) => misfits.push(error));
+      await propose("add", { url: 7 as never }).catch((error) => invalidInputs.push(error));
     },
   });
 
   expect(answered).toBeGreaterThan(0);
-  expect(misfits).toContainEqual(
+  expect(invalidInputs).toContainEqual(
     expect.objectContaining({
       code: "RAFT_INVALID_COMMAND",
       outcome: "rejected",

@@ -150,7 +150,7 @@ test.each([false, true])(
   },
 );
 
-const releaseStricter = (onMisfit: () => never) =>
+const releaseStricter = (onInvalid: () => never) =>
   simulate({
     ...CALM,
     machine: {
@@ -158,7 +158,7 @@ const releaseStricter = (onMisfit: () => never) =>
       commands: {
         sell: {
           input: z.int(),
-          run: (state, euros) => (euros % 1 === 0 ? addCents(state, 100 * euros) : onMisfit()),
+          run: (state, euros) => (euros % 1 === 0 ? addCents(state, 100 * euros) : onInvalid()),
         },
       },
     },

@@ -75,7 +75,7 @@ const CASES: Readonly<
   },
   ReleaseHeld: { 'release_instances{state="held"}': ["1", "0"] },
   MigrationFailed: { migration_failed_rows: ["1", "0"] },
-  Misfits: { misfit_reads_total: ["0+1", "5"] },
+  InvalidRows: { invalid_row_reads_total: ["0+1", "5"] },
   IndexConflicts: { index_conflicts: ["1", "0"] },
   MixedVersions: {
     'build_info{version="1"}': ["1"],

@@ -8,7 +8,7 @@ import { z } from "zod";
 import { defineMachine, table, type StandardSchema } from "../../../src/index.ts";
 import {
   inspectRow,
-  MISFIT_ADVICE,
+  INVALID_ROW_ADVICE,
   parserOf,
   readRow,
   rowToStore,
@@ -157,13 +157,13 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     expect((await db.get("other/1")).value).toEqual(structuredClone(rest));
   });
 
-  test("store rule 353: a misfit rejects commands and transactions, and other reads log it once and let it be repaired", async () => {
+  test("store rule 353: an invalid row rejects commands and transactions, and other reads log it once and let it be repaired", async () => {
     const { db, calls, orders, reads, stored } = await start(schema);
     const warn = vi.spyOn(console, "warn").mockImplementation(() => undefined);
     onTestFinished(() => warn.mockRestore());
-    const misfit = { ...STORED, cents: "secret" };
-    await db.put("shop/carts/1", misfit);
-    const message = `the row "shop/carts/1" does not fit its schema at cents: ${MISFIT_ADVICE}`;
+    const invalidRow = { ...STORED, cents: "secret" };
+    await db.put("shop/carts/1", invalidRow);
+    const message = `the row "shop/carts/1" does not fit its schema at cents: ${INVALID_ROW_ADVICE}`;
 
     for (const call of [
       calls.change,
@@ -174,11 +174,11 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     const rows = await reads();
     expect(warn.mock.calls).toEqual([[expect.stringContaining(message)]]);
     for (const row of [...rows, ...(await calls.all())])
-      expect(structuredClone(row)).toEqual(misfit);
+      expect(structuredClone(row)).toEqual(invalidRow);
 
     await orders.put("1", changed(rows[0]));
     expect(await stored()).toEqual(CHANGED);
-    await db.put("shop/carts/1", misfit);
+    await db.put("shop/carts/1", invalidRow);
     await calls.remove();
     expect(await stored()).toBeUndefined();
   });
@@ -286,7 +286,7 @@ test("store rule 352: a hidden field cannot bring back a value that a write remo
   expect(write(schema, { ...row, mail: "b" })).toEqual({ email: "a", mail: "b" });
 });
 
-test("store rule 351: a request erases no unknown field of a misfit, but code can remove a field", () => {
+test("store rule 351: a request erases no unknown field of an invalid row, but code can remove a field", () => {
   const schema = z.object({ a: z.number().optional() });
   const row = readRow(
     typeOf(schema),

@@ -291,7 +291,7 @@ function randomEnd(rng: Rng, lease: LogIndex, claim: number): JobEnd {
         type,
         reason: "r",
         isMismatch: rng.chance(500_000),
-        isMisfit: claim % 2 === 1,
+        isInvalidRow: claim % 2 === 1,
       };
     case "postponed":
       return { claim, type, delayMs: rng.pick([0, 300]), trace: traceWith(`${claim}`) };

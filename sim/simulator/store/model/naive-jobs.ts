@@ -90,7 +90,7 @@ export interface NaiveJob {
   parking?:
     | {
         readonly isMismatch: boolean;
-        readonly isMisfit: boolean;
+        readonly isInvalidRow: boolean;
         readonly isSpent: boolean;
         readonly by: readonly WorkerId[];
         readonly startedAt: number;
@@ -167,7 +167,7 @@ export class NaiveJobs {
   /** The first cluster time after the last new release or index. */
   wokenAt = 0;
   /** Like `wokenAt`, but a new leader counts, too. */
-  misfitsWokenAt = 0;
+  invalidRowsWokenAt = 0;
   active: Release | undefined;
   #order = 0;
   #journals = 0;
@@ -188,7 +188,7 @@ export class NaiveJobs {
     Object.assign(copy.budget, this.budget);
     copy.#journals = this.#journals;
     copy.pause = this.pause;
-    copy.misfitsWokenAt = this.misfitsWokenAt;
+    copy.invalidRowsWokenAt = this.invalidRowsWokenAt;
     copy.active = this.active;
     copy.wokenAt = this.wokenAt;
     copy.jobsPerCommand = this.jobsPerCommand;
@@ -470,10 +470,10 @@ export class NaiveJobs {
   #park(job: NaiveJob, { lease, request }: WorkerId, end: JobEnd<"parked">, moment: Moment): void {
     if (this.parked(job.queue).length === 0)
       this.queue(job.queue, moment).sweep = { seen: 0, redriven: 0, moves: 0, restsUntil: 0 };
-    const { isMismatch, isMisfit = false, isSpent = false } = end;
+    const { isMismatch, isInvalidRow = false, isSpent = false } = end;
     const first = (isMismatch && job.parking) || {
       isMismatch,
-      isMisfit,
+      isInvalidRow,
       isSpent,
       by: [],
       startedAt: job.since,
@@ -495,7 +495,7 @@ export class NaiveJobs {
   }
 
   wakeParked({ time }: Moment, wakesAll = true): void {
-    this.misfitsWokenAt = time + 1;
+    this.invalidRowsWokenAt = time + 1;
     if (wakesAll) this.wokenAt = time + 1;
     for (const { name } of this.queues) this.#sweepAgain(name);
   }

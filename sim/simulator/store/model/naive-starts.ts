@@ -39,16 +39,17 @@ function startAll(model: NaiveJobs, queue: NaiveQueue, time: number): void {
 /** Checks whether the next parked job can run again. Returns false if no job is due for a check. */
 function checkParked(model: NaiveJobs, queue: NaiveQueue, time: number): boolean {
   const { sweep, name } = queue;
-  if (sweep === undefined || time < Math.max(sweep.restsUntil, model.misfitsWokenAt)) return false;
+  if (sweep === undefined || time < Math.max(sweep.restsUntil, model.invalidRowsWokenAt))
+    return false;
   const after = (seen = 0) => model.parked(name).find(({ order }) => order > seen);
   const moves = sweep.moves + 1;
   const moved = { ...sweep, moves, restsUntil: moves % model.jobsPerCommand === 0 ? time + 20 : 0 };
   const swept = after(sweep.seen);
   if (swept?.parking) {
     queue.sweep = { ...moved, seen: swept.order };
-    const { isMismatch, isMisfit, isSpent, by, startedAt } = swept.parking;
+    const { isMismatch, isInvalidRow, isSpent, by, startedAt } = swept.parking;
     const isOver =
-      startedAt < (isMisfit ? model.misfitsWokenAt : model.wokenAt) ||
+      startedAt < (isInvalidRow ? model.invalidRowsWokenAt : model.wokenAt) ||
       !(by[0] && model.worker(by[0]));
     if (swept.order <= sweep.redriven || (isOver && !isMismatch && !isSpent))
       model.resume(swept, time);

@@ -21,7 +21,7 @@ interface Situation extends ReleaseRecord {
   /** Whether the active release comes from a backup, so that any number of deployments may have followed it. */
   readonly isRestored: boolean;
   /** Returns whether the leader is ready, and cannot read a row either. */
-  readonly isMisfit: (key: string) => boolean;
+  readonly isInvalidRow: (key: string) => boolean;
 }
 
 /** Returns the reasons to hold an instance, or `undefined` if that cannot be decided yet. */
@@ -70,7 +70,7 @@ export function findingsFor(
   if (changes.length === 0 && added.some((index) => index?.state !== "ready")) return undefined;
   // The leader also looks at the rows, because they may have been written after the checks of the others.
   const isOld = ({ kind, text, key = "", lastKey = key, rows, values }: Finding): boolean =>
-    (kind === "row" && [key, lastKey].every(situation.isMisfit)) ||
+    (kind === "row" && [key, lastKey].every(situation.isInvalidRow)) ||
     others.some((other) =>
       other.report?.findings.some(
         (each) =>

@@ -20,7 +20,7 @@ import {
 } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord, SchemaNote } from "../../protocol/releases.ts";
 import type { VersionedValue } from "../../protocol/results.ts";
-import { inspectRow, MISFIT_ADVICE, passedBy } from "../../protocol/rows.ts";
+import { inspectRow, INVALID_ROW_ADVICE, passedBy } from "../../protocol/rows.ts";
 import { fromStored, isStoredText, lengthOf, prefixIn, sameValue } from "../../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../../protocol/values.ts";
 import { entriesOf, TOO_LONG } from "../../state/indexes.ts";
@@ -346,7 +346,7 @@ export class Check {
       if (coverage.index !== undefined)
         coverage.index = found.steps ? undefined : Math.max(coverage.index, modifiedIndex);
       const advice =
-        passed < table.migrations.length ? "correct the migration or the row" : MISFIT_ADVICE;
+        passed < table.migrations.length ? "correct the migration or the row" : INVALID_ROW_ADVICE;
       if (found.problem !== undefined)
         this.#add(kind, `a row of ${label} ${found.problem}: ${advice}`, key);
       else if (shapes.takes(sample, data, note)) {

@@ -309,7 +309,7 @@ export class Rollout {
       indexes,
       accepted: this.#accepted.get(`${member.id} ${announced.run}`) ?? [],
       isRestored: (record.term ?? 0) + RESTORE_GAP < this.#term,
-      isMisfit: this.#isMisfit,
+      isInvalidRow: this.#isInvalidRow,
     });
     const mayPass = findings?.length === 0;
     // Its first write must already meet its constraints.
@@ -341,7 +341,7 @@ export class Rollout {
   }
 
   /** Reads a row with the own code. The results stay for a second, because a held instance is judged at each heartbeat. */
-  readonly #isMisfit = (key: string): boolean => {
+  readonly #isInvalidRow = (key: string): boolean => {
     if (this.#time > this.#inspected.until)
       this.#inspected = { until: this.#time + 1000, rows: new Map() };
     const { rows } = this.#inspected;

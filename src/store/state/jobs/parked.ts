@@ -54,13 +54,13 @@ export class ParkedJobs {
   /** Parks a job. Its attempt does not count. */
   add({ queue, jobKey }: ReleasedJob, worker: string, end: JobEnd<"parked">, time: number): void {
     const job = this.#records.jobs.linked(jobKey);
-    const { isMismatch, isMisfit = false, isSpent = false } = end;
+    const { isMismatch, isInvalidRow = false, isSpent = false } = end;
     if (!isMismatch) job.parkings = (job.parkings ?? 0) + 1;
     // A mismatch has done nothing, so the job goes on waiting for the same thing.
     job.parking =
       isMismatch && job.parking
         ? { ...job.parking, tried: [...job.parking.tried.filter(this.#exists), worker] }
-        : { isMismatch, isMisfit, isSpent, worker, tried: [worker], startedAt: job.time };
+        : { isMismatch, isInvalidRow, isSpent, worker, tried: [worker], startedAt: job.time };
     job.error = end.reason;
     job.attempt -= 1;
     if (job.sharedLosses !== undefined) job.isCleared = true;
@@ -68,7 +68,7 @@ export class ParkedJobs {
   }
 
   /** Lets the jobs run again that wait for a release or an index, or only those that a row has parked. The caller must not hold a draft. */
-  async wake({ time }: Moment, kind: "all" | "misfits" = "all"): Promise<void> {
+  async wake({ time }: Moment, kind: "all" | "invalid-rows" = "all"): Promise<void> {
     this.#marks.set(kind, time + 1);
     await this.#context.wakeUps.onEvent(time);
   }
@@ -111,10 +111,10 @@ export class ParkedJobs {
     if (atLimit("jobsPerCommand", list.moves % bounds.jobsPerCommand === 0))
       list.restsUntil = time + REST_MS;
     const { parking, order } = jobs.read(jobKey);
-    const { isMismatch, isMisfit, isSpent, worker, tried, startedAt } = parking as Parking;
+    const { isMismatch, isInvalidRow, isSpent, worker, tried, startedAt } = parking as Parking;
     if (cursor === SWEEP) {
       const hasChanged =
-        !isMismatch && (startedAt < this.#wokenAt(isMisfit) || !this.#exists(worker));
+        !isMismatch && (startedAt < this.#wokenAt(isInvalidRow) || !this.#exists(worker));
       if ((hasChanged && !isSpent) || order <= list.redriven) this.#resume(queue, jobKey, time);
     } else if (
       !isSpent &&
@@ -144,8 +144,11 @@ export class ParkedJobs {
       : undefined;
   }
 
-  #wokenAt(isMisfit: boolean): number {
-    return Math.max(this.#marks.get("all") ?? 0, (isMisfit && this.#marks.get("misfits")) || 0);
+  #wokenAt(isInvalidRow: boolean): number {
+    return Math.max(
+      this.#marks.get("all") ?? 0,
+      (isInvalidRow && this.#marks.get("invalid-rows")) || 0,
+    );
   }
 
   /** Returns whether only the first of two workers has the active release. */

@@ -92,7 +92,7 @@ interface ParkedList extends LinkedList {
 /** Describes the attempt that has parked a job. */
 export interface Parking {
   readonly isMismatch: boolean;
-  readonly isMisfit: boolean;
+  readonly isInvalidRow: boolean;
   readonly isSpent: boolean;
   /** The key of its worker. `tried` also has those of the workers that have found a mismatch since. */
   readonly worker: string;

@@ -12,12 +12,12 @@ import { testCluster, type TestCluster } from "../../../../src/store/testing/ind
 
 const HOUR_MS = 3_600_000;
 
-function misfit(): never {
+function readInvalidRow(): never {
   throw new RaftError("RAFT_OTHER_RELEASE", "the row does not fit");
 }
 
 const tables = { users: table<{ mail: string }>() };
-const shop = defineMachine("shop", { tables, commands: { misfit } });
+const shop = defineMachine("shop", { tables, commands: { readInvalidRow } });
 const nextShop = defineMachine("shop", { tables, commands: { book: () => "booked" } });
 
 const migrated = defineMachine("shop", {
@@ -287,15 +287,15 @@ describe("store rule 373: a job or a step that needs another release is parked",
   });
 
   test.each<[string, JobHandler]>([
-    ["a handler", misfit],
+    ["a handler", readInvalidRow],
     [
       "a cause",
       () => Promise.reject(new Error("x", { cause: notYetError(notYet("index", "does not fit")) })),
     ],
-    ["the command of a job", (_, tx) => tx.use(shop).misfit()],
+    ["the command of a job", (_, tx) => tx.use(shop).readInvalidRow()],
     [
       "the command of a step",
-      workflow((_, flow) => flow.step("s", ({ tx }) => tx.use(shop).misfit())),
+      workflow((_, flow) => flow.step("s", ({ tx }) => tx.use(shop).readInvalidRow())),
     ],
   ])("the error of %s parks the job with its key, and redrive runs it once", async (_, handler) => {
     await queue.enqueue(null, { id: "b", key: "k" });
@@ -332,7 +332,7 @@ describe("store rule 373: a job or a step that needs another release is parked",
           options,
         );
       };
-      await deploy(main(misfit));
+      await deploy(main(readInvalidRow));
 
       await db.advance(61_000);
 
@@ -350,7 +350,7 @@ describe("store rule 373: a job or a step that needs another release is parked",
   ])("a parked step does not delay the undo that %s causes", async (_, fail) => {
     await deploy(async (flow) => {
       await pay(flow);
-      await Promise.all([flow.step("a", misfit), fail(flow)]);
+      await Promise.all([flow.step("a", readInvalidRow), fail(flow)]);
     });
 
     expect(log).toEqual(["pay", "refund"]);
@@ -359,7 +359,7 @@ describe("store rule 373: a job or a step that needs another release is parked",
   test("a job with a single attempt fails instead", async () => {
     await queue.configure({ maxAttempts: 1 });
 
-    await addWorker((_, tx) => tx.use(shop).misfit());
+    await addWorker((_, tx) => tx.use(shop).readInvalidRow());
 
     expect(await queue.get("a")).toMatchObject({ state: "dead" });
   });
@@ -397,7 +397,7 @@ describe("store rule 375: a worker with the active release takes what another re
 
   test("a job that the active release parks, too, goes to no further worker", async () => {
     for (const machine of [nextShop, shop, shop, nextShop])
-      await addWorker(() => (log.push(machine), misfit()), machine);
+      await addWorker(() => (log.push(machine), readInvalidRow()), machine);
 
     expect(log).toEqual([nextShop, shop]);
   });
@@ -430,7 +430,7 @@ test.each<[string, JobHandler]>([
   ["tx.use", (_, tx) => tx.use(wide).read()],
   ["a step", workflow((_, flow) => flow.step("s", ({ tx }) => tx.use(wide).read()))],
 ])(
-  "store rule 376: a rollout that only changes a schema wakes the job if %s has met a misfit @slow",
+  "store rule 376: a rollout that only changes a schema wakes the job if %s has met an invalid row @slow",
   async (_, handler) => {
     await db.deploy([narrow]);
     await db.table(wide, "users").put("ann", "pro");
@@ -446,7 +446,7 @@ test.each<[string, JobHandler]>([
 
 test.each<[string, (flow: Flow) => Promise<unknown>]>([
   ["a postponed step", (flow) => flow.step("poll", ({ retryAfter }) => retryAfter(1000))],
-  ["a parked step", (flow) => flow.step("read", misfit)],
+  ["a parked step", (flow) => flow.step("read", readInvalidRow)],
   ["a signal", (flow) => flow.receive("go")],
   ["a child", child("charge")],
 ])(
@@ -633,7 +633,7 @@ test("store rule 176: a job that no schema accepts can be deleted, which frees i
   expect(await strict.result(id)).toBe("next");
 });
 
-const mail = () => (log.push("mail"), misfit());
+const mail = () => (log.push("mail"), readInvalidRow());
 
 test.each<[string, JobHandler, number]>([
   ["job", mail, 2],

@@ -204,7 +204,7 @@ test("store rule 360: a unique field can be renamed, and its new index is comple
 test.each([
   ["returns nothing", () => undefined, "must be plain data"],
   ["is async", () => Promise.reject(new Error("late")), "must be plain data"],
-  ["returns a misfit", () => ({ cents: "1" }), "does not fit its schema at cents"],
+  ["returns an invalid row", () => ({ cents: "1" }), "does not fit its schema at cents"],
 ])("store rule 359: a migration fails if it %s", (_, run, text) => {
   const accounts = table(z.object({ cents: z.int() })).migrate("m", run as never);
 
@@ -246,14 +246,14 @@ const positive = defineMachine("bank", {
   },
 });
 
-test("store rule 359: a read rejects the misfit that a migration returns", async () => {
+test("store rule 359: a read rejects the invalid row that a migration returns", async () => {
   const { db, before } = await start();
   await before.put("bob", { user: "bob", amount: 0 });
 
   await expect(db.table(positive, "accounts").get("bob")).rejects.toMatchObject(OTHER_RELEASE);
 });
 
-test("store rule 361: an import names the lines whose migration throws or returns a misfit, and works without them", async () => {
+test("store rule 361: an import names the lines whose migration throws or returns an invalid row, and works without them", async () => {
   const [{ db, amounts }, path] = [await start(next), join(await temporaryFolder(), "rows")];
   const importAmounts = async (...all: number[]) => {
     const rows = all.map((amount, at) => ({

@@ -83,7 +83,7 @@ describe.for([
 
     await expect(db.use(shop).touch("bob")).rejects.toMatchObject(OTHER_RELEASE);
     expect([await stored("ann"), await stored("bob")]).toEqual([ANN, bob]);
-    expect(metrics.text()).toMatch(/^quorate_misfit_reads_total\S* 1$/m);
+    expect(metrics.text()).toMatch(/^quorate_invalid_row_reads_total\S* 1$/m);
   });
 
   test("brings back a renamed command, whose calls have waited for their release", async () => {

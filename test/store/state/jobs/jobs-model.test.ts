@@ -556,9 +556,9 @@ test("queues with many parked jobs start the same jobs as those arrays", async (
   );
 });
 
-test("store rule 376: a second take-over in a term wakes no misfit, also in those arrays", async () => {
+test("store rule 376: a second take-over in a term wakes no job that an invalid row has parked, also in those arrays", async () => {
   const run = new Run();
-  const misfit = { type: "parked", reason: "x", isMismatch: false, isMisfit: true };
+  const parkedByRow = { type: "parked", reason: "x", isMismatch: false, isInvalidRow: true };
   const stateAfter = async (...actions: readonly object[]) => {
     for (const each of [...actions, { type: "pass", ms: 100 }] as Action[])
       for (const [actual, expected] of await run.step(each)) expect(actual).toMatchObject(expected);
@@ -567,7 +567,7 @@ test("store rule 376: a second take-over in a term wakes no misfit, also in thos
   await run.start(1);
   await stateAfter({ type: "take-over", term: 2 });
   await stateAfter({ type: "enqueue", queue: "q", id: "a", data: "1" });
-  expect(await stateAfter({ type: "finish", at: 2, ends: [[0, misfit]] })).toBe("parked");
+  expect(await stateAfter({ type: "finish", at: 2, ends: [[0, parkedByRow]] })).toBe("parked");
 
   expect(await stateAfter({ type: "take-over", term: 2, schemas: [] })).toBe("parked");
   expect(await stateAfter({ type: "take-over", term: 3 })).toBe("running");
