@@ -123,7 +123,7 @@ const peerMessages = format<PeerMessage>(
     ],
     Heartbeat: [{ ...head, leaderCommit: 39, promise: true, round: 3, time: 5000 }],
     HeartbeatResponse: [
-      { ...head, round: 3, promiseMs: 200, busy: true, unfit: false, lastApplied: 38 },
+      { ...head, round: 3, promiseMs: 200, busy: true, ineligible: false, lastApplied: 38 },
     ],
     InstallSnapshot: [{ ...head, snapshot }],
     InstallSnapshotResponse: [{ ...head, matchIndex: 40 }],

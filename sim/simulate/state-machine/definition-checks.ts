@@ -93,7 +93,8 @@ export class DefinitionChecks {
     // The member's own holder looks only now and then.
     const held = new HeldState(state.value);
     held.onApplied(1);
-    if (held.unfit !== undefined) this.#report({ property: "state", text: held.unfit });
+    if (held.unserializable !== undefined)
+      this.#report({ property: "state", text: held.unserializable });
   }
 
   #run(name: string, run: AnyRun): AnyRun {

@@ -31,7 +31,7 @@ const LEFT_OUT = {
   leaderTime: 0,
   resignation: 0,
   isReceiving: 0,
-  isUnfit: 0,
+  isIneligible: 0,
   forwarding: 0,
   readLease: 0,
   // Empty between turns.

@@ -290,7 +290,7 @@ export function messagesOfEveryType(from: string, to: string): readonly PeerMess
     reconfiguration(large + 3, 3, {}),
   ];
   const bytes = { snapshot, chunk: 1, data: EVERY_BYTE };
-  const health = { promiseMs: 200, busy: true, unfit: true, lastApplied: 7 };
+  const health = { promiseMs: 200, busy: true, ineligible: true, lastApplied: 7 };
   const messages: readonly Exclude<PeerMessage, BootstrapMessage>[] = [
     { type: "PreVote", ...base, lastLog: prevLog },
     { type: "PreVoteResponse", ...base, voteGranted: true },

@@ -97,11 +97,11 @@ export function isBusy(state: RaftState): boolean {
  * only counts if the member has answered a heartbeat that left after the entries.
  */
 function checkPeer(state: RaftState, leadership: Leadership, peer: Progress): void {
-  const { log, lastApplied, snapshot, isUnfit } = state;
+  const { log, lastApplied, snapshot, isIneligible } = state;
   const { health, matchIndex, round } = peer;
   // A leader can send its state only when it has restored it, which takes long after a bootstrap from a backup.
   const waitsForLeader =
-    peer.mode === "snapshot" && !isUnfit && lastApplied < snapshot.lastIncluded.index;
+    peer.mode === "snapshot" && !isIneligible && lastApplied < snapshot.lastIncluded.index;
   const hasStored = matchIndex > health.matchIndex || matchIndex >= health.awaitedIndex;
   if (hasStored) health.brokenTransfers = 0;
   const isWorking = health.wasBusy && health.brokenTransfers < MAX_BROKEN_TRANSFERS;

@@ -41,8 +41,8 @@ interface Health {
   idleChecks: number;
   /** The last entry that the member's state machine has applied, according to its last response to a heartbeat. */
   lastApplied: LogIndex;
-  /** Whether the member is unfit to lead, according to the same response. */
-  isUnfit: boolean;
+  /** Whether the member is ineligible to lead, according to the same response. */
+  isIneligible: boolean;
   /** The value of the last input `leaving`. */
   isLeaving: boolean;
 }
@@ -131,7 +131,7 @@ export function newProgress(id: NodeId, lastIndex: LogIndex): Progress {
       brokenTransfers: 0,
       idleChecks: 0,
       lastApplied: 0,
-      isUnfit: false,
+      isIneligible: false,
       isLeaving: false,
     },
   };

@@ -64,10 +64,10 @@ export type Input =
    */
   | { readonly type: "transfer"; readonly target: NodeId | undefined }
   /**
-   * Says whether this server is unfit to lead, for example because its state is wrong. Leaders then do not hand over to it. With `peer`, it
+   * Says whether this server is ineligible to lead, for example because its state is wrong. Leaders then do not hand over to it. With `peer`, it
    * tells a leader the same about another member, until that member's next response to a heartbeat.
    */
-  | { readonly type: "fitness"; readonly isUnfit: boolean; readonly peer?: NodeId }
+  | { readonly type: "eligibility"; readonly isIneligible: boolean; readonly peer?: NodeId }
   /** Tells a leader whether another member is about to stop. The leader then prefers other successors. */
   | { readonly type: "leaving"; readonly peer: NodeId; readonly isLeaving: boolean }
   /**

@@ -25,10 +25,13 @@ export function onTransfer(state: RaftState, input: Input & { type: "transfer" }
   startTransfer(state, leadership, target);
 }
 
-/** Notes whether this server or a follower is fit to be a successor. */
-export function onFitness(state: RaftState, { peer, isUnfit }: Input & { type: "fitness" }): void {
+/** Notes whether this server or a follower is eligible to be a successor. */
+export function onEligibility(
+  state: RaftState,
+  { peer, isIneligible }: Input & { type: "eligibility" },
+): void {
   const member = peer === undefined ? state : state.leadership?.progress.get(peer)?.health;
-  if (member !== undefined) member.isUnfit = isUnfit;
+  if (member !== undefined) member.isIneligible = isIneligible;
 }
 
 /** Notes whether a follower is about to stop. */
@@ -67,7 +70,7 @@ export function continueTransfer(state: RaftState, leadership: Leadership): void
   if (transfer === undefined || transfer.asked) return;
   const target = progress.get(transfer.target);
   const mustLeave = isRetired(state);
-  if (target?.health.isUnfit === true && !mustLeave) return giveUpTransfer(state, leadership);
+  if (target?.health.isIneligible === true && !mustLeave) return giveUpTransfer(state, leadership);
   const { lastIndex } = state.log;
   if (target?.matchIndex !== lastIndex || state.now < leadership.grantedUntil) return;
   if (mustLeave && state.commitIndex < lastIndex) return;
@@ -103,7 +106,7 @@ function maySucceed(state: RaftState, id: NodeId): boolean {
 }
 
 /**
- * Chooses a successor among the members that pass `test`. It has responded within an election timeout, and is fit to lead. The longest log
+ * Chooses a successor among the members that pass `test`. It has responded within an election timeout, and is eligible to lead. The longest log
  * wins, and then the latest response. A member that is leaving yields to one that stays and keeps up.
  * Only a leader that is no longer a voter takes any voter if there is no such member.
  */
@@ -118,10 +121,10 @@ export function successorOf(
   // A majority has just voted for a new leader, although it has not responded to a heartbeat yet.
   const isPresent = ({ heardAt }: Progress): boolean =>
     state.now - Math.max(startedAt, heardAt) < state.options.electionTimeoutMs;
-  const fit = voters.filter((peer) => isPresent(peer) && !peer.health.isUnfit);
+  const eligible = voters.filter((peer) => isPresent(peer) && !peer.health.isIneligible);
   const stays = (peer: Progress): boolean =>
-    !peer.health.isLeaving && (peer === fit[0] || peer.matchIndex >= peer.health.awaitedIndex);
-  return fit.find(stays) ?? fit[0] ?? (isRetired(state) ? voters[0] : undefined);
+    !peer.health.isLeaving && (peer === eligible[0] || peer.matchIndex >= peer.health.awaitedIndex);
+  return eligible.find(stays) ?? eligible[0] ?? (isRetired(state) ? voters[0] : undefined);
 }
 
 /**

@@ -177,7 +177,7 @@ export interface Supervised {
   /** Log index of the last entry that may have changed the state. */
   readonly changedAt: LogIndex;
   /** Names a value that a snapshot would change, while the state has one. `snapshot` then throws `Unserializable`. */
-  readonly unfit: string | undefined;
+  readonly unserializable: string | undefined;
   /** Called once, before all other methods of the machine. */
   start(host: MachineHost): void;
   onTurn(now: number): void;

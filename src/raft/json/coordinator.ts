@@ -34,7 +34,7 @@ interface Notice {
   /** Set while the leader is in doubt. It asks for the exceptions up to this log index. */
   readonly asksAt?: LogIndex | undefined;
   /** Set while the leader cannot save its state. It then cannot send it for a repair, either. */
-  readonly isUnfit?: true | undefined;
+  readonly isUnserializable?: true | undefined;
   /** The next version, the members that it waits for, and whether one of them needs an operator. */
   readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
   /** The member that may take its long snapshot now. */
@@ -87,7 +87,7 @@ export class Coordinator implements Supervised, Announcer {
   #asked = { term: 0, after: 0, time: 0 };
   /** The copy of the log for an accepted failure. */
   #copy: { readonly after: LogIndex; isSaved: boolean; retryAt: number } | undefined;
-  #loggedUnfit: string | undefined;
+  #loggedUnserializable: string | undefined;
   #restsUntil = -Infinity;
   #isWaiting = false;
   #handedOverAt: number | undefined;
@@ -106,11 +106,11 @@ export class Coordinator implements Supervised, Announcer {
 
   onTurn(now: number): void {
     this.#machine.state.onTurn(now);
-    const { unfit } = this;
-    if ((unfit === undefined) === (this.#loggedUnfit === undefined)) return;
-    this.#loggedUnfit = unfit;
-    if (unfit === undefined) this.#host.logger.info("saves snapshots again");
-    else this.#host.logger.error(this.#unfitText());
+    const { unserializable } = this;
+    if ((unserializable === undefined) === (this.#loggedUnserializable === undefined)) return;
+    this.#loggedUnserializable = unserializable;
+    if (unserializable === undefined) this.#host.logger.info("saves snapshots again");
+    else this.#host.logger.error(this.#unserializableText());
   }
 
   get changedAt(): LogIndex {
@@ -125,8 +125,8 @@ export class Coordinator implements Supervised, Announcer {
     return this.#machine.watermark?.unsureAt ?? 0;
   }
 
-  get unfit(): string | undefined {
-    return this.#machine.state.unfit;
+  get unserializable(): string | undefined {
+    return this.#machine.state.unserializable;
   }
 
   get doubt(): string | undefined {
@@ -136,7 +136,7 @@ export class Coordinator implements Supervised, Announcer {
   /** A member that has shown another outcome may be the only one that knows, so it waits for an operator. */
   get wantsRepair(): boolean {
     const { isOverruled, wasShown } = this.#machine.cause ?? {};
-    const canBeSent = this.#servingLeader !== undefined && this.#notice.isUnfit !== true;
+    const canBeSent = this.#servingLeader !== undefined && this.#notice.isUnserializable !== true;
     return isOverruled === true && wasShown !== true && canBeSent;
   }
 
@@ -145,7 +145,7 @@ export class Coordinator implements Supervised, Announcer {
     const { cause, header } = this.#machine;
     if (cause?.isLost === true) return "";
     const [own, last, serving] = [nameOf(this.#host.id), header.leader.id, this.#servingLeader];
-    const before = this.#notice.isUnfit
+    const before = this.#notice.isUnserializable
       ? `first remove the value that ${serving} cannot save, as its status says. Then `
       : "";
     const repair = `${before}run "quorate repair ${own} --from ${serving}", and after that give ${own} the code of ${serving}`;
@@ -171,7 +171,9 @@ export class Coordinator implements Supervised, Announcer {
 
   get needsOperator(): boolean {
     const [next, , isStuck] = this.#notice.next ?? [];
-    return this.unfit !== undefined || (next === this.#machine.version + 1 && isStuck === true);
+    return (
+      this.unserializable !== undefined || (next === this.#machine.version + 1 && isStuck === true)
+    );
   }
 
   holdsCommands(term: Term): boolean {
@@ -203,7 +205,11 @@ export class Coordinator implements Supervised, Announcer {
     const release = isHeld
       ? `${start} is held back by maxVersion`
       : next === version + 1 && `${start} waits for ${waitsFor}`;
-    return [this.unfit && this.#unfitText(), release].filter(Boolean).join(". Also, ") || undefined;
+    return (
+      [this.unserializable && this.#unserializableText(), release]
+        .filter(Boolean)
+        .join(". Also, ") || undefined
+    );
   }
 
   get announcement(): string {
@@ -241,7 +247,7 @@ export class Coordinator implements Supervised, Announcer {
     const notice: Notice = {
       from: this.#host.id,
       asksAt: cause && header.changedAt,
-      isUnfit: this.unfit === undefined ? undefined : true,
+      isUnserializable: this.unserializable === undefined ? undefined : true,
       next: nextVersionOf(all, header.version + 1),
       turn: this.#nextTurn(all, members, cluster),
       handedOverAt: this.#handedOverAt,
@@ -334,11 +340,11 @@ export class Coordinator implements Supervised, Announcer {
     return undefined;
   }
 
-  #unfitText(): string {
+  #unserializableText(): string {
     const roomBytes = this.#host.roomBytes();
     const room =
       roomBytes === undefined ? "" : `, and has room for ${sizeOf(Math.max(0, roomBytes))} more`;
-    return `it saves no snapshot and no backup, because ${privateText("RAFT_UNSUPPORTED", `${this.unfit}`)}. The log grows${room}. Remove the value with a command, or convert it in the upgrade of a new version`;
+    return `it saves no snapshot and no backup, because ${privateText("RAFT_UNSUPPORTED", `${this.unserializable}`)}. The log grows${room}. Remove the value with a command, or convert it in the upgrade of a new version`;
   }
 
   #tell(all: readonly Reporter[], notice: Notice, time: number): void {

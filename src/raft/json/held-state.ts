@@ -57,7 +57,7 @@ const SMALL_VALUES = 5000;
 
 /**
  * The state is checked again after commands. The pause is at least `pauseMs`, and `rest` times as long as the last walk. A large state
- * without an unfit value rests `largeRest` times as long.
+ * without an unserializable value rests `largeRest` times as long.
  */
 const RECHECK = { rest: 10, largeRest: 100, pauseMs: 500 };
 
@@ -91,8 +91,8 @@ export class HeldState {
   value: object;
   /** Without it, nothing is sliced or logged. */
   host: MachineHost | undefined;
-  /** See `Supervised.unfit`. */
-  unfit: string | undefined;
+  /** See `Supervised.unserializable`. */
+  unserializable: string | undefined;
   /** Time in milliseconds for which the next snapshot is expected to hold commands. */
   expectedHoldMs = 0;
   /** The walks for which commands wait. */
@@ -117,7 +117,7 @@ export class HeldState {
     return this.#holds.size === 0 ? undefined : this.#holds.values().next().value;
   }
 
-  /** Looks for unfit values long before the first snapshot, at growing intervals. Commands do not wait for that. */
+  /** Looks for unserializable values long before the first snapshot, at growing intervals. Commands do not wait for that. */
   onApplied(commands: number): void {
     this.#applied += commands;
     const heap = this.#watchHeap();
@@ -127,7 +127,7 @@ export class HeldState {
     this.#check();
   }
 
-  /** Notices soon if a command has added an unfit value, or has removed one. */
+  /** Notices soon if a command has added an unserializable value, or has removed one. */
   onTurn(now: number): void {
     const { applied, restsUntil } = this.#walked;
     if (applied !== this.#applied && now >= restsUntil && !this.#isChecking) this.#check();
@@ -148,11 +148,11 @@ export class HeldState {
     try {
       while (!walk.isOver || writer.lines.length > 0) {
         if (writer.lines.length === 0) await nextTurn(this.host?.clock);
-        if (walk.isOver && walk.unfit !== undefined) break;
+        if (walk.isOver && walk.unserializable !== undefined) break;
         yield* writer.lines.splice(0);
       }
       await done;
-      if (walk.unfit !== undefined) throw new Unserializable(walk.unfit);
+      if (walk.unserializable !== undefined) throw new Unserializable(walk.unserializable);
     } finally {
       walk.isOver = true;
     }
@@ -185,7 +185,7 @@ export class HeldState {
     if (reader.root === undefined)
       throw new RaftError("RAFT_CORRUPT", "the snapshot ends too early");
     this.value = reader.root;
-    this.unfit = undefined;
+    this.unserializable = undefined;
     this.#rest(reader.values, this.#applied, startedAt);
     this.#report(graceOf(reader));
     this.#checkAt.applied = this.#applied + reader.objects;
@@ -241,7 +241,7 @@ export class HeldState {
     if (this.host?.load !== undefined) this.host.load.values = walk.values;
     this.#checkAt.applied = 2 * this.#applied + (walk.values >> 5);
     // A check can miss what commands do meanwhile, but a snapshot cannot.
-    this.unfit = walk.unfit;
+    this.unserializable = walk.unserializable;
     this.#rest(walk.values, applied, startedAt);
     if (walk.visitor === CHECKER) this.expectedHoldMs *= HOLD_PER_CHECK;
   }
@@ -249,7 +249,7 @@ export class HeldState {
   #rest(values: number, applied: number, startedAt: number): void {
     const now = this.host?.clock.now() ?? 0;
     this.expectedHoldMs = now - startedAt;
-    const isUrgent = this.unfit !== undefined || values <= SMALL_VALUES;
+    const isUrgent = this.unserializable !== undefined || values <= SMALL_VALUES;
     const restMs = (isUrgent ? RECHECK.rest : RECHECK.largeRest) * (now - startedAt);
     this.#walked = { values, applied, restsUntil: now + Math.max(RECHECK.pauseMs, restMs) };
   }
@@ -310,11 +310,11 @@ class Cursor {
   #iterator: Iterator<[unknown, unknown], undefined> | undefined;
   #entry: [unknown, unknown] | undefined;
 
-  constructor(item: object, id: number, onUnfit: (problem: string) => void) {
+  constructor(item: object, id: number, onUnserializable: (problem: string) => void) {
     this.item = item;
     this.id = id;
     this.kind = kindOf(item);
-    this.keys = keysOf(item, this.kind, onUnfit);
+    this.keys = keysOf(item, this.kind, onUnserializable);
   }
 
   get size(): number {
@@ -328,11 +328,12 @@ class Cursor {
   }
 
   /** Moves to the next value, and returns whether there is one. */
-  next(onUnfit: (problem: string) => void): boolean {
+  next(onUnserializable: (problem: string) => void): boolean {
     const { item, kind, keys } = this;
     const at = (this.at += 1);
     if (keys !== undefined) {
-      if (at < keys.length) this.value = fieldOf(item, (this.key = keys[at] as string), onUnfit);
+      if (at < keys.length)
+        this.value = fieldOf(item, (this.key = keys[at] as string), onUnserializable);
       return at < keys.length;
     }
     if (kind === "Array") {
@@ -358,7 +359,7 @@ class Cursor {
 
 /** Visits a state in steps. It has a stack of its own, so any depth and any cycle is fine. */
 class Walk {
-  unfit: string | undefined;
+  unserializable: string | undefined;
   isOver = false;
   values = 0;
   objects = 0;
@@ -385,14 +386,14 @@ class Walk {
     const [stack, visitor] = [this.#stack, this.visitor];
     for (const end = this.values + STEP; this.values < end && stack.length > 0; this.values += 1) {
       const top = stack.at(-1) as Cursor;
-      if (!top.next(this.#onUnfit)) visitor.close(stack.pop() as Cursor, stack.at(-1));
+      if (!top.next(this.#onUnserializable)) visitor.close(stack.pop() as Cursor, stack.at(-1));
       else if (isObject(top.value)) {
         const id = visitor.reopens?.(top) === true ? undefined : this.#idOf(top.value);
         if (id === undefined) visitor.open(this.#open(top.value), top);
         else visitor.again(id, top);
       } else {
         if (typeof top.value === "string") this.values += top.value.length >> 6;
-        visitor.leaf(leafToJson(top.value, this.#onUnfit), top);
+        visitor.leaf(leafToJson(top.value, this.#onUnserializable), top);
       }
     }
     visitor.endStep?.();
@@ -410,21 +411,21 @@ class Walk {
     const maxIds = (2 ** 19) << Math.min(3, (this.#ids.length - 1) >> 1);
     if (this.#ids[0]?.set(item, id).size === maxIds) this.#ids.unshift(new Map());
     let cursor: Cursor;
-    if (isProxy(item)) this.#onUnfit("is a Proxy, which cannot be stored");
+    if (isProxy(item)) this.#onUnserializable("is a Proxy, which cannot be stored");
     try {
-      cursor = new Cursor(item, id, this.#onUnfit);
+      cursor = new Cursor(item, id, this.#onUnserializable);
     } catch {
       // A draft of immer is revoked, for example. An exception would stop every member.
-      this.#onUnfit("cannot be read");
-      cursor = new Cursor({}, id, this.#onUnfit);
+      this.#onUnserializable("cannot be read");
+      cursor = new Cursor({}, id, this.#onUnserializable);
     }
     this.widest = Math.max(this.widest, cursor.keys?.length ?? 0);
     this.#stack.push(cursor);
     return cursor;
   }
 
-  readonly #onUnfit = (problem: string): void => {
-    this.unfit ??= `state${this.#stack
+  readonly #onUnserializable = (problem: string): void => {
+    this.unserializable ??= `state${this.#stack
       .slice(0, 20)
       .map(({ key }) => stepOf(key))
       .join("")} ${problem}`;

@@ -399,7 +399,7 @@ export class Machine {
       const message = this.#onException(undefined, readable(error), entry);
       this.failedUpgrade = privateText("RAFT_APPLY_FAILED", message);
       if (before === undefined) {
-        const problem = `upgrade has thrown ${this.failedUpgrade}, and its changes cannot be undone, because ${privateText("RAFT_UNSUPPORTED", `${state.unfit}`)}. Correct upgrade, change nothing else, and restart this member`;
+        const problem = `upgrade has thrown ${this.failedUpgrade}, and its changes cannot be undone, because ${privateText("RAFT_UNSUPPORTED", `${state.unserializable}`)}. Correct upgrade, change nothing else, and restart this member`;
         this.#cause = { problem, isLost: true };
       } else if (upgrade !== undefined) await state.restore(streamOf(before), () => undefined);
     }

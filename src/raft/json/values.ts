@@ -12,7 +12,7 @@ import { isObject, listFor, putField } from "../util/check-options.ts";
 type Fields = Record<string, unknown>;
 
 /** Gets what is wrong with a value, such as `"is a function"`. */
-type OnUnfit = (problem: string) => void;
+type OnUnserializable = (problem: string) => void;
 
 /** The source of a text: our own encoder, a command in the log, or a command that a client has just sent. */
 export type Origin = "trusted" | "logged" | "new";
@@ -28,7 +28,7 @@ const TOO_BIG = 10n ** BigInt(MAX_DIGITS);
 const RESERVED =
   /^(?:\$+(?:Map|Set|Date|Buffer|Uint8Array|bare|sparse|number|bigint|undefined)|\$*__proto__)$/;
 
-const FIT =
+const SERIALIZABLE =
   "only JSON values, undefined, Infinity, NaN, bigint, Map, Set, Date, Uint8Array and Buffer can be stored";
 
 /** The methods that immer replaces when it freezes a `Map` or a `Set`. */
@@ -92,11 +92,11 @@ export const isCollection = (kind: string): boolean => kind === "Map" || kind ==
 export const isBytes = (kind: string): boolean => kind === "Uint8Array" || kind === "Buffer";
 
 /** Returns the JSON value for anything but an object. */
-export function leafToJson(value: unknown, onUnfit: OnUnfit): unknown {
+export function leafToJson(value: unknown, onUnserializable: OnUnserializable): unknown {
   if (isJsonLeaf(value)) return value;
   if (typeof value === "number") return { $number: value === 0 ? "-0" : `${value}` };
   if (typeof value === "bigint") return { $bigint: `${value}` };
-  if (value !== undefined) onUnfit(`is a ${typeof value}, but ${FIT}`);
+  if (value !== undefined) onUnserializable(`is a ${typeof value}, but ${SERIALIZABLE}`);
   return { $undefined: 0 };
 }
 
@@ -104,11 +104,12 @@ export function leafToJson(value: unknown, onUnfit: OnUnfit): unknown {
 export function keysOf(
   item: object,
   kind: string,
-  onUnfit: OnUnfit,
+  onUnserializable: OnUnserializable,
   isStrict = true,
 ): string[] | undefined {
   const symbol = isStrict ? Object.getOwnPropertySymbols(item)[0] : undefined;
-  if (symbol !== undefined) onUnfit(`has the key ${String(symbol)}, but symbols cannot be stored`);
+  if (symbol !== undefined)
+    onUnserializable(`has the key ${String(symbol)}, but symbols cannot be stored`);
   if (kind === "Object" || kind === "bare") {
     const keys = Object.keys(item);
     // For a huge object, the search for hidden fields would triple the longest block.
@@ -117,25 +118,25 @@ export function keysOf(
   if (kind === "Array") return isDense(item as unknown[]) ? undefined : Object.keys(item);
   if (isBytes(kind)) return undefined;
   if (kind !== "Date" && !isCollection(kind)) {
-    onUnfit(`is an instance of ${kind}, but ${FIT}`);
+    onUnserializable(`is an instance of ${kind}, but ${SERIALIZABLE}`);
     return Object.keys(item);
   }
   for (const key of isStrict ? Object.getOwnPropertyNames(item) : [])
     if (
       !(kind === "Date" ? key === "constructor" : MUTATORS.includes(key) && Object.isFrozen(item))
     )
-      onUnfit(`is a ${kind} with the field ${key}, which cannot be stored`);
+      onUnserializable(`is a ${kind} with the field ${key}, which cannot be stored`);
   return undefined;
 }
 
 /** Returns the value of a field, or its getter, which must not run. */
-export function fieldOf(item: object, key: string, onUnfit: OnUnfit): unknown {
+export function fieldOf(item: object, key: string, onUnserializable: OnUnserializable): unknown {
   const field = Object.getOwnPropertyDescriptor(item, key) as Fields | undefined;
   if (field === undefined) return undefined;
   if (field["writable"] === undefined) return field["get"] ?? field["set"];
-  if (!field["enumerable"]) onUnfit("is not enumerable, which cannot be stored");
+  if (!field["enumerable"]) onUnserializable("is not enumerable, which cannot be stored");
   else if (!(field["writable"] && field["configurable"]) && Object.isExtensible(item))
-    onUnfit("is locked, but only whole objects can be stored as frozen");
+    onUnserializable("is locked, but only whole objects can be stored as frozen");
   return field["value"];
 }
 

@@ -71,7 +71,7 @@ export class Availability {
   }
 
   /** Whether no leader should hand over to this member: its state is lost or damaged, is being repaired, or has differed in the last check. */
-  get isUnfit(): boolean {
+  get isIneligible(): boolean {
     const { snapshots, parts, damage } = this.#node;
     const isWrong = parts.verifier.differs || damage.isFound;
     return isWrong || (this.suspension ?? snapshots.waitingFor) !== undefined;

@@ -48,7 +48,7 @@ export class LeadershipTransfer {
       const { notLeaderError } = this.#driver.availability;
       if (notLeaderError !== undefined) throw notLeaderError;
       const named = voter && state.leadership?.progress.get(voter.id);
-      if (named === undefined ? this.hasSuccessor : !named.health.isUnfit) return true;
+      if (named === undefined ? this.hasSuccessor : !named.health.isIneligible) return true;
       if (state.now < refuseAt) return undefined;
       const text =
         target === undefined
@@ -162,7 +162,7 @@ export class LeadershipTransfer {
     return await this.#waiters.until(limit.signal, () => {
       const obstacle =
         machine.doubt ??
-        machine.unfit ??
+        machine.unserializable ??
         (parts.verifier.isDisputed ? "the members differ" : availability.suspension);
       if (obstacle !== undefined) return obstacle;
       const step = this.#driver.snapshots.saveLast(changedAt);

@@ -93,7 +93,8 @@ export class Announcements implements Part {
     const all = membersOf(configuration).map(({ id }): LedMember => {
       const [isSelf, peer] = [id === options.id, leadership.progress.get(id)];
       const heardAt = isSelf ? now : (peer?.heardAt ?? -Infinity);
-      const isFit = now - heardAt < options.electionTimeoutMs && peer?.health.isUnfit !== true;
+      const isEligible =
+        now - heardAt < options.electionTimeoutMs && peer?.health.isIneligible !== true;
       const silentMs = listedAt - Math.max(heardAt, leadership.startedAt);
       return {
         id,
@@ -103,7 +104,7 @@ export class Announcements implements Part {
         isSilent: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
         formatVersion: (isSelf ? this.#settings : this.#node.members.introductionOf(id))
           ?.formatVersion,
-        canLead: isFit && isVoter(configuration, id),
+        canLead: isEligible && isVoter(configuration, id),
         keepsUp: peer !== undefined && peer.health.lastApplied >= peer.health.awaitedIndex,
         answer: (text) => {
           const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;

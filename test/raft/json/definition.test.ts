@@ -90,7 +90,7 @@ test("a snapshot keeps Infinity, Map, Set and Date, and an object that occurs tw
   expect(second.read(({ byId, all }) => all.has(byId.get(1) ?? {}))).toBe(true);
 });
 
-test("an unfit value is refused with its path in initial and in a command", () => {
+test("an unserializable value is refused with its path in initial and in a command", () => {
   expect(() => member({ list: [/a/] })).toThrow("initial.list[0] is an instance of RegExp");
   expect(() => jsonCommand("a", { run: parseInt })).toThrow("input.run is a function");
 });

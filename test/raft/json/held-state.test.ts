@@ -121,7 +121,7 @@ test.each<[string, () => unknown]>([
 
   state.onApplied(1);
 
-  expect(state.unfit).toContain(`state.odd${text}`);
+  expect(state.unserializable).toContain(`state.odd${text}`);
   await expect(restored(value)).rejects.toThrow(`state.odd${text}`);
   expect(() => toText("initial", value)).toThrow(TypeError);
 });

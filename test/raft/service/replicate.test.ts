@@ -209,7 +209,7 @@ test.each<[object, string]>([
   await expect(replicate({ ...valid, ...options })).rejects.toThrow(text);
 });
 
-test("a member goes on after too large commands and results, and a comparison of an unfit state @slow", async () => {
+test("a member goes on after too large commands and results, and a comparison of an unserializable state @slow", async () => {
   await using texts = await replicate({
     ...QUIET,
     name: "test",

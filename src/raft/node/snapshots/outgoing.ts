@@ -133,8 +133,8 @@ export class Outgoing {
    * log after it with its own code.
    */
   get #isUnsendable(): boolean {
-    const { doubt, unfit } = this.#settings.extension.supervised ?? {};
-    return (doubt ?? unfit) !== undefined;
+    const { doubt, unserializable } = this.#settings.extension.supervised ?? {};
+    return (doubt ?? unserializable) !== undefined;
   }
 
   onChunkResponse(message: SnapshotChunkResponse): void {

@@ -267,8 +267,8 @@ export class SnapshotTaker {
     // Each turn asks, also those that only answer reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    const { doubt, unfit } = this.#settings.extension.supervised ?? {};
-    return (doubt ?? unfit) === undefined;
+    const { doubt, unserializable } = this.#settings.extension.supervised ?? {};
+    return (doubt ?? unserializable) === undefined;
   }
 
   /** Whether a snapshot is due that waits for no other member: it is forced, the disk is short, or the machine asks for it. */

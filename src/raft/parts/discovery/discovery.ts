@@ -240,7 +240,7 @@ export class Discovery implements Part {
         (peer) =>
           this.#since(peer.heardAt) < ABSENT_AFTER &&
           !isStalled(this.#state, peer) &&
-          !peer.health.isUnfit &&
+          !peer.health.isIneligible &&
           (this.#parts.space.levelOf(peer.id) ?? "ok") === "ok",
       );
       // This instance can send the state only when it has restored it.

@@ -211,8 +211,10 @@ export class Healing {
   #healthOf(id: NodeId): Instance["health"] {
     const [{ raft }, { space }] = [this.#node, this.#parts];
     const peer = this.leadership.progress.get(id);
-    const isUnfit = peer ? peer.health.isUnfit || isStalled(raft.state, peer) : raft.state.isUnfit;
-    if (isUnfit || space.refusesSnapshots(id)) return "broken";
+    const isIneligible = peer
+      ? peer.health.isIneligible || isStalled(raft.state, peer)
+      : raft.state.isIneligible;
+    if (isIneligible || space.refusesSnapshots(id)) return "broken";
     const level = space.levelOf(id) ?? "ok";
     return level === "exhausted" ? "full" : level;
   }

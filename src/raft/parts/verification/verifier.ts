@@ -207,7 +207,7 @@ export class Verifier implements Part {
       // The members say so themselves only after the next heartbeat, and the caller of `verify` may hand over at once.
       for (const peer of this.#node.state.leadership?.progress.keys() ?? [])
         if ((verdictFor(peer, verification)?.strikes ?? 0) > 0)
-          this.#node.report({ type: "fitness", peer, isUnfit: true });
+          this.#node.report({ type: "eligibility", peer, isIneligible: true });
       if (!isAsked) this.#makeUpFor(reason, leader, verification.term);
       if (!isFirst) return;
     } else this.#makeUpFor(reason, leader, verification.term);

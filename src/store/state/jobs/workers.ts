@@ -176,7 +176,7 @@ export class Workers {
     return !isAlive && this.#records.workers.get(workerKey) !== undefined;
   }
 
-  /** Returns false if a worker has unfitting migrations, while one with fitting ones serves its queue. It would run handlers, and fail to write. */
+  /** Returns false if a worker has migrations that do not fit, while one with fitting ones serves its queue. It would run handlers, and fail to write. */
   mayServe({ crews }: Readonly<Queue>, workerKey: string): boolean {
     if (crews === undefined || crews.length < 2) return true;
     const [{ releases }, { migrations }] = [this.#context, this.#records.workers.read(workerKey)];

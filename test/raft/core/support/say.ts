@@ -91,7 +91,7 @@ export class Voice {
       round,
       promiseMs,
       busy: false,
-      unfit: false,
+      ineligible: false,
       lastApplied: 0,
     };
   }

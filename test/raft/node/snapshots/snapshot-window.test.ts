@@ -101,7 +101,7 @@ test("rule 123: chunks that wait are not written after the term has changed", as
 
   // The new term arrives while the missing chunk is written.
   const { from, to, term } = missing;
-  const response = { round: 0, promiseMs: 0, busy: false, unfit: false, lastApplied: 0 };
+  const response = { round: 0, promiseMs: 0, busy: false, ineligible: false, lastApplied: 0 };
   cluster.cutOff(leader.id);
   transport.receive({ type: "HeartbeatResponse", from, to, term: term + 1, ...response });
   transport.receive(missing);

@@ -48,7 +48,7 @@ function hear(from: string, term = TERM): void {
     term,
     round: 1,
     busy: false,
-    unfit: false,
+    ineligible: false,
     promiseMs: 0,
     lastApplied: 0,
   };

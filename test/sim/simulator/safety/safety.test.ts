@@ -301,7 +301,7 @@ describe("checks of messages", () => {
       to: "n2",
       round: 1,
       busy: false,
-      unfit: false,
+      ineligible: false,
       promiseMs: 0,
       lastApplied: 0,
     } as const;
@@ -383,7 +383,7 @@ describe("checks of messages", () => {
       term: 1,
       round: 1,
       busy: false,
-      unfit: false,
+      ineligible: false,
       promiseMs: 0,
       lastApplied: 0,
     } as const;

@@ -81,7 +81,7 @@ test("store rule 173: causes and the errors of an AggregateError arrive as error
   }
 });
 
-test("store rule 173: an unfit value is left out, and the rest of its field arrives", async () => {
+test("store rule 173: an unserializable value is left out, and the rest of its field arrives", async () => {
   const details: Record<string, unknown> = {
     id: 7,
     big: 1n,

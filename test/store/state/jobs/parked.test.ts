@@ -59,15 +59,15 @@ test("store rule 374: an index that becomes ready wakes parked jobs in bounded s
 
 test("store rule 371: busy workers that take turns do not keep a parked workflow from one of them", async () => {
   const queues = new QueueStore();
-  const [unfit, fitting] = [
+  const [mismatched, fitting] = [
     await queues.worker({ concurrency: 1 }),
     await queues.worker({ concurrency: 1 }),
   ];
   for (const id of "abcdefgh") await queues.enqueue(id);
-  await queues.finish(unfit, { ...parked(1), isMismatch: true });
+  await queues.finish(mismatched, { ...parked(1), isMismatch: true });
 
   await queues.finish(fitting, { type: "done", claim: 1, operations: [] });
-  await queues.finish(unfit, { type: "done", claim: 2, operations: [] });
+  await queues.finish(mismatched, { type: "done", claim: 2, operations: [] });
   await queues.finish(fitting, { type: "done", claim: 2, operations: [] });
 
   expect(await queues.claimed(fitting)).toMatchObject([{ id: "a" }]);

@@ -2,7 +2,7 @@
  * Workers with four revisions of a workflow, and jobs that need another release.
  *
  * - `fitting-code-runs`: code that fits its journal is never parked, in any queue.
- * - `unfit-code-parks`: code that does not fit starts no step.
+ * - `mismatched-code-parks`: code that does not fit starts no step.
  * - `parked-job-keeps-attempts`: a parked job loses no attempt, and runs only when the model wakes it.
  * - `workflows-end`: each job ends without `redrive` as soon as fitting code runs.
  */
@@ -104,7 +104,7 @@ function work(process: Process, revision: Revision, signal: AbortSignal): Promis
       const attempt = job as JobAttempt;
       if (revision === "plain")
         return process.note(
-          says(`handles ${job.id}`, checkFit("unfit-code-parks", revision, attempt)),
+          says(`handles ${job.id}`, checkFit("mismatched-code-parks", revision, attempt)),
         );
       await workflow((_, flow) => deliver(process, revision, attempt, flow))(job, tx);
       const end = attempt.endAfter({ value: undefined }, []);
@@ -137,7 +137,7 @@ async function deliver(
 ): Promise<void> {
   const step = (name: string) =>
     flow.step(name, () =>
-      note(says(`starts ${name} of ${job.id}`, checkFit("unfit-code-parks", revision, job))),
+      note(says(`starts ${name} of ${job.id}`, checkFit("mismatched-code-parks", revision, job))),
     );
   const branch = revision === "careless" ? step("audit") : undefined;
   for (let round = 0; round < 3; round += 1) {
@@ -150,7 +150,7 @@ async function deliver(
 
 /** Compares a revision with the journal with which its attempt has begun. */
 function checkFit(
-  property: "fitting-code-runs" | "unfit-code-parks",
+  property: "fitting-code-runs" | "mismatched-code-parks",
   revision: Revision,
   { id, job }: JobAttempt,
 ) {
