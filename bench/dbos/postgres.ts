@@ -8,7 +8,7 @@ import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import { killServer, spawnServer } from "../child.ts";
 
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 
 const DEBIAN = "/usr/lib/postgresql";
 
@@ -65,7 +65,7 @@ export async function startPostgres(
     const port = `${5432 + servers.length}`;
     const args = ["-D", data, "-k", folder, "-p", port, "--listen_addresses=", ...more];
     servers.push(spawnServer(join(programs, "postgres"), args, options));
-    const deadline = performance.now() + PATIENCE_MS;
+    const deadline = performance.now() + TIMEOUT_MS;
     while (!(await run("pg_isready", "-h", folder, "-p", port).catch(() => false))) {
       if (performance.now() > deadline) throw new Error(`PostgreSQL does not start in ${folder}`);
       await sleep(50);

@@ -1,8 +1,8 @@
 /** Requests to the JSON gateway of etcd's members. Each function asks again and again, so that it hardly adds to the time that etcd needs. */
 
 /** A server with many keys can take minutes to load them. */
-const LOAD_PATIENCE_MS = 10 * 60_000;
-const PATIENCE_MS = 30_000;
+const LOAD_TIMEOUT_MS = 10 * 60_000;
+const TIMEOUT_MS = 30_000;
 
 const RETRY_MS = 10;
 
@@ -15,7 +15,7 @@ interface Status {
 
 /** Resolves when a member answers a linearizable read. */
 export async function untilReadable(url: string): Promise<void> {
-  await firstAnswer(() => `${url}/v3/kv/range`, { key: KEY }, LOAD_PATIENCE_MS, 1);
+  await firstAnswer(() => `${url}/v3/kv/range`, { key: KEY }, LOAD_TIMEOUT_MS, 1);
 }
 
 /**
@@ -24,11 +24,11 @@ export async function untilReadable(url: string): Promise<void> {
  */
 export async function writeToAny(urls: readonly string[]): Promise<void> {
   const urlOf = (attempt: number): string => `${urls[attempt % urls.length]}/v3/kv/put`;
-  await firstAnswer(urlOf, { key: KEY, value: KEY }, PATIENCE_MS, Infinity);
+  await firstAnswer(urlOf, { key: KEY, value: KEY }, TIMEOUT_MS, Infinity);
 }
 
 export async function isLeader(url: string): Promise<boolean> {
-  const status = await firstAnswer(() => `${url}/v3/maintenance/status`, {}, PATIENCE_MS, 1);
+  const status = await firstAnswer(() => `${url}/v3/maintenance/status`, {}, TIMEOUT_MS, 1);
   const { header, leader } = status as Status;
   return header.member_id === leader;
 }
@@ -37,17 +37,17 @@ export async function isLeader(url: string): Promise<boolean> {
 function firstAnswer(
   urlOf: (attempt: number) => string,
   request: object,
-  patienceMs: number,
+  timeoutMs: number,
   maxInFlight: number,
 ): Promise<unknown> {
-  const deadline = performance.now() + patienceMs;
+  const deadline = performance.now() + timeoutMs;
   const inFlight = new Set<AbortController>();
   let attempts = 0;
   let timer: NodeJS.Timeout | undefined;
   return new Promise((resolve, reject) => {
     const attempt = (): void => {
       if (performance.now() > deadline)
-        return reject(new Error(`${urlOf(0)} has not answered within ${patienceMs} ms`));
+        return reject(new Error(`${urlOf(0)} has not answered within ${timeoutMs} ms`));
       timer = setTimeout(attempt, RETRY_MS);
       if (inFlight.size >= maxInFlight) return;
       const controller = new AbortController();

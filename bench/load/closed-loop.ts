@@ -8,7 +8,7 @@ import { Tally, type Moments } from "./tally.ts";
 import { Keys, Values, type Outcome, type Target } from "./target.ts";
 
 /** Maximum time to wait for a response, in seconds. A job whose worker has lost its lease runs again earlier. */
-const PATIENCE_S = 30;
+const TIMEOUT_S = 30;
 
 export class ClosedLoop implements Outcome {
   readonly #target: Target;
@@ -93,7 +93,7 @@ export class ClosedLoop implements Outcome {
       if (this.#running === 0) return;
       this.#seconds += 1;
       for (const [writer, token] of this.#tokens.entries())
-        if (this.#seconds - (this.#sentIn[writer] ?? 0) > PATIENCE_S)
+        if (this.#seconds - (this.#sentIn[writer] ?? 0) > TIMEOUT_S)
           this.failed(token, new Error("it was not answered in time"));
       this.#watch();
     }, 1000);

@@ -12,7 +12,7 @@ import { Keys, Values, type Outcome, type Target } from "./target.ts";
 const MAX_OUTSTANDING = 4096;
 
 /** Maximum time to wait for responses after the end. */
-const PATIENCE_MS = 20_000;
+const TIMEOUT_MS = 20_000;
 
 interface Intent {
   readonly at: number;
@@ -51,7 +51,7 @@ export class OpenLoop implements Outcome {
     }
     const end = performance.now();
     while (this.#nextAt < end || this.#free.length < this.#tokens) {
-      if (performance.now() > end + PATIENCE_MS) {
+      if (performance.now() > end + TIMEOUT_MS) {
         this.#tally.failed(new Error("it was not answered in time"));
         break;
       }

@@ -17,7 +17,7 @@ import { commandOf, type Build } from "./build.ts";
 const PROBE = pathToFileURL(programPath("quorate/probe.js")).href;
 
 /** Maximum time until a member has started and follows a leader. */
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 
 export class QuorateSystem implements Replicated {
   readonly name: Build["name"];
@@ -96,7 +96,7 @@ export class QuorateSystem implements Replicated {
 
   /** Resolves when a member knows the leader and has applied its log. */
   async #untilCaughtUp(id: string): Promise<void> {
-    const endsAt = performance.now() + PATIENCE_MS;
+    const endsAt = performance.now() + TIMEOUT_MS;
     while (performance.now() < endsAt) {
       this.#member(id).throwIfEnded();
       await using client = this.connect({
@@ -109,7 +109,7 @@ export class QuorateSystem implements Replicated {
     }
     const { errorOutput } = this.#member(id);
     throw new Error(
-      `member ${id} of ${this.name} is not ready after ${PATIENCE_MS} ms\n${errorOutput}`,
+      `member ${id} of ${this.name} is not ready after ${TIMEOUT_MS} ms\n${errorOutput}`,
     );
   }
 

@@ -27,7 +27,7 @@ export interface MemberOptions {
 type ClusterOptions = Omit<MemberOptions, "id" | "folder">;
 
 /** Maximum time until a member leads. */
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 
 const ONE_WRITE: Job = {
   operation: "put",
@@ -86,7 +86,7 @@ export class EmbeddedSystem implements Replicated {
   /** Waits for a leader and returns it. */
   async #leader(): Promise<Child> {
     const found = new AbortController();
-    const signal = AbortSignal.any([found.signal, AbortSignal.timeout(PATIENCE_MS)]);
+    const signal = AbortSignal.any([found.signal, AbortSignal.timeout(TIMEOUT_MS)]);
     try {
       return await Promise.race(
         [...this.#members.values()].map(async (member) => {

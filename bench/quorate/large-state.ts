@@ -27,10 +27,10 @@ const ROWS_PER_COMMAND = 10_000;
 const PAUSE_MS = 10;
 
 /** Maximum duration of a job in milliseconds. */
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 
 /** The callers need a few seconds for these entries. There are no comparisons after commands, so the periodic snapshot is the next one. */
-const OPTIONS = { snapshot: { everyEntries: 1000 }, verifyEveryMs: 0, timeoutMs: PATIENCE_MS };
+const OPTIONS = { snapshot: { everyEntries: 1000 }, verifyEveryMs: 0, timeoutMs: TIMEOUT_MS };
 
 function change(state: State, { rows = 0, finished = 0 }: Change): number {
   for (let left = rows, n = state.rows.size; left > 0; left -= 1, n += 1)
@@ -68,7 +68,7 @@ async function run(member: Member, job: LargeStateJob): Promise<LoadResult> {
 
 /** Makes commands and reads until `work` has ended on each member, which brings `State.finished` to `total`. */
 async function longestDuring({ propose, read }: Member, work: Promise<unknown>, total: number) {
-  const signal = AbortSignal.timeout(PATIENCE_MS);
+  const signal = AbortSignal.timeout(TIMEOUT_MS);
   const longestOf = async (call: () => Promise<unknown>): Promise<number> => {
     let longestMs = 0;
     for (let finished = 0; finished < total; await sleep(PAUSE_MS, undefined, { signal })) {

@@ -90,12 +90,12 @@ function loadOn(port: number): Promise<Child> {
 }
 
 /** A server with many keys can take minutes to load them. */
-const PATIENCE_MS = 10 * 60_000;
+const TIMEOUT_MS = 10 * 60_000;
 
 /** Resolves when the server answers a read. While it loads its data, it answers with errors. */
 async function untilItAnswers(port: number): Promise<void> {
-  const patience = AbortSignal.timeout(PATIENCE_MS);
-  while (!(await answers(port, patience))) await sleep(5, undefined, { signal: patience });
+  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+  while (!(await answers(port, timeout))) await sleep(5, undefined, { signal: timeout });
 }
 
 async function answers(port: number, signal: AbortSignal): Promise<boolean> {

@@ -25,7 +25,7 @@ const WAVE_MS = 600;
 const DAY_MS = 86_400_000;
 
 /** Maximum time until a wave of workflows is asleep. */
-const PATIENCE_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 
 export async function measureWorkflows(run: Run, clusters: Clusters): Promise<void> {
   const ours = await clusters.quorate();
@@ -84,7 +84,7 @@ async function fill(queue: Queue, count: number, delayMs: number): Promise<void>
   for (let added = 0; added < count; added += AT_A_TIME) {
     const length = Math.min(AT_A_TIME, count - added);
     await queue.enqueueMany(Array.from({ length }, (_, n) => ({ data: jobDataOf(n), delayMs })));
-    const signal = AbortSignal.timeout(PATIENCE_MS);
+    const signal = AbortSignal.timeout(TIMEOUT_MS);
     while ((await queue.status({ signal })).delayed < added + length) await sleep(10);
   }
 }

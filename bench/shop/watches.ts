@@ -11,7 +11,7 @@ import { keyOf, rowOf, type Shop } from "./data.ts";
 /** Number of watches that are opened at a time. */
 const OPENING = 200;
 
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 
 /** Returns the delays from the moments when writes were due to their events. A change that does not arrive is a failure. */
 export async function runWatches(db: Client, shop: Shop, job: Job): Promise<LoadResult> {
@@ -55,7 +55,7 @@ export async function runWatches(db: Client, shop: Shop, job: Job): Promise<Load
     },
     job,
   );
-  for (let ms = 0; unseen.size > 0 && ms < PATIENCE_MS; ms += 100) await sleep(100);
+  for (let ms = 0; unseen.size > 0 && ms < TIMEOUT_MS; ms += 100) await sleep(100);
   const failed = result.failed + reloads + unseen.size;
   for (const dueAt of unseen) onArrival(dueAt);
   for (const events of watches) void events.return?.();

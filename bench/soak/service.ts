@@ -9,7 +9,7 @@ import { counter, liveMib, liveMibOfMember, tickets } from "./in-member.ts";
 
 export type Calls = typeof calls;
 
-const [LIFETIME_MS = 0, PATIENCE_MS = 0] = process.argv.slice(3).map(Number);
+const [LIFETIME_MS = 0, TIMEOUT_MS = 0] = process.argv.slice(3).map(Number);
 
 process.on("disconnect", () => process.exit());
 // The parent can have ended during the imports.
@@ -19,7 +19,7 @@ const db = await embed({
   machines: new URL("./in-member.js", import.meta.url),
   consistency: "lease",
   // A busy machine must not fail a call, or depose the leader.
-  timeoutMs: PATIENCE_MS,
+  timeoutMs: TIMEOUT_MS,
   electionTimeoutMs: 3000,
   heartbeatIntervalMs: 300,
   // The log must fill and empty several times in each quarter of the hour.
@@ -34,7 +34,7 @@ process.on("worker", () => assert.fail("the member was restarted"));
 setInterval(() => void db.get("flag").catch(allow("RAFT_STOPPED")), 500);
 
 const sessions = sessionStore(db, { ttlMs: LIFETIME_MS });
-const limits = rateLimitStore(db, "soak", { timeoutMs: PATIENCE_MS });
+const limits = rateLimitStore(db, "soak", { timeoutMs: TIMEOUT_MS });
 limits.init({ windowMs: LIFETIME_MS });
 
 const jobs = db.queue(defineQueue<number>("jobs"));

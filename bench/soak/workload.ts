@@ -15,7 +15,7 @@ export type Service = Awaited<ReturnType<typeof startService>>;
 /** Lifetime of a session, and of the window of a rate limit. */
 const LIFETIME_MS = 20_000;
 /** Maximum duration of any wait. */
-const PATIENCE_MS = 120_000;
+const TIMEOUT_MS = 120_000;
 /** The permanent data is larger than each cache. Its changes cause a snapshot every few minutes. */
 const ITEMS = 500;
 const ITEM_LENGTH = 60_000;
@@ -25,7 +25,7 @@ const TEAMS = 5;
 
 /** Resolves when the member listens. `ready` resolves when it belongs to the cluster, and the service takes calls. */
 export async function startService(id: string, data: string, address: string, discover: string) {
-  const flags = [address, `${LIFETIME_MS}`, `${PATIENCE_MS}`];
+  const flags = [address, `${LIFETIME_MS}`, `${TIMEOUT_MS}`];
   const child = fork(programPath("soak/service.js"), flags, {
     env: { ...process.env, QUORATE_ID: id, QUORATE_DATA: data, QUORATE_DISCOVER: discover },
     execArgv: [...process.execArgv, "--expose-gc"],
@@ -34,7 +34,7 @@ export async function startService(id: string, data: string, address: string, di
   child.on("message", ([name, result]: [string, unknown]) => child.emit(name, result));
   child.setMaxListeners(0);
   const answer = (event: string, what = event) =>
-    once(child, event, { signal: AbortSignal.timeout(PATIENCE_MS) }).catch((cause: unknown) => {
+    once(child, event, { signal: AbortSignal.timeout(TIMEOUT_MS) }).catch((cause: unknown) => {
       throw new Error(`the wait for "${what}" of ${id} has failed`, { cause });
     });
   const ready = answer("ready");
@@ -110,7 +110,7 @@ export async function round(n: number, a: Service, b: Service): Promise<number> 
 /** Runs a client that takes a lock and follows a key. If it `vanishes`, the members must expire its session and its lock. */
 export async function visit(n: number, endpoints: string[], vanishes: boolean): Promise<void> {
   const link = new TcpClientLink();
-  const db = connect({ endpoints, link, timeoutMs: PATIENCE_MS });
+  const db = connect({ endpoints, link, timeoutMs: TIMEOUT_MS });
   const key = `visit/${n}`;
   await db.lock(key).acquire();
   const cache = await db.cache({ prefix: key });
@@ -125,7 +125,7 @@ export async function visit(n: number, endpoints: string[], vanishes: boolean): 
 export async function checkEnd(rounds: number, service: Service): Promise<void> {
   const [sum, endedAt] = [(rounds * (rounds + 1)) / 2, Date.now()];
   const becomes = async (what: string, read: () => Promise<unknown>, expected: unknown) => {
-    while (!isDeepStrictEqual(await read(), expected) && Date.now() < endedAt + PATIENCE_MS)
+    while (!isDeepStrictEqual(await read(), expected) && Date.now() < endedAt + TIMEOUT_MS)
       await delay(500);
     check(what, await read(), expected);
   };

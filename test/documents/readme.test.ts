@@ -24,7 +24,7 @@ import { kvStore } from "../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
 import { memoryStorage } from "../../src/raft/storage/memory.ts";
 import { TcpTransport } from "../../src/raft/transport/tcp.ts";
-import { freePorts, PATIENCE_MS } from "../tools/cli/support.ts";
+import { freePorts, LONG_TIMEOUT_MS } from "../tools/cli/support.ts";
 import { World } from "../store/support/world.ts";
 import { guideText } from "../support/guides.ts";
 
@@ -443,9 +443,9 @@ test("the order service continues the jobs of a process that is killed @slow", a
     if (first.output.includes(`${job} 1`)) return [first, second];
     expect(second.output).toContain(`${job} 1`);
     return [second, first];
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   killed.child.kill("SIGKILL");
-  await vi.waitFor(() => expect(other.output).toContain(`${job} 2`), PATIENCE_MS);
+  await vi.waitFor(() => expect(other.output).toContain(`${job} 2`), LONG_TIMEOUT_MS);
   other.child.kill("SIGINT");
   expect(await once(other.child, "exit")).toEqual([0, null]);
 });
@@ -454,7 +454,7 @@ test("the example of a cron job runs its job, and ends after Ctrl-C @slow", asyn
   const worker = startWorker(await startStore(), [join(root, "examples/cron.mjs")]);
   await vi.waitFor(
     () => expect(worker.output).toMatch(/^the job runs with token \d+\n/),
-    PATIENCE_MS,
+    LONG_TIMEOUT_MS,
   );
   worker.child.kill("SIGINT");
   expect(await once(worker.child, "exit")).toEqual([0, null]);

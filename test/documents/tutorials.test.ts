@@ -19,7 +19,7 @@ import { appendFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } f
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
-import { PATIENCE_MS, temporaryFolder } from "../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, temporaryFolder } from "../tools/cli/support.ts";
 import { ROOT, Running } from "../support/example.ts";
 
 const STEP = new RegExp(
@@ -137,7 +137,7 @@ class Reader {
       const fitting = outputs.filter((each) => hasAll(linesOf(each), lines));
       const message = `expected:\n${output}\nfound:\n${outputs.join("\n")}`;
       assert(fitting.length === (howMany === "each" ? 3 : 1), message);
-    }, 2 * PATIENCE_MS);
+    }, 2 * LONG_TIMEOUT_MS);
     for (const { shown } of commands) shown.push(...lines);
   }
 

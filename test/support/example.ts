@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { json } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { onTestFinished, vi } from "vitest";
-import { PATIENCE_MS, temporaryFolder } from "../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, temporaryFolder } from "../tools/cli/support.ts";
 
 export const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 
@@ -81,7 +81,7 @@ export class Running {
       const found = [...this.output.matchAll(pattern)].map(([all, group = all]) => group);
       if (found.length < count) throw new Error(`no ${count} of ${pattern} in:\n${this.output}`);
       return found;
-    }, 2 * PATIENCE_MS);
+    }, 2 * LONG_TIMEOUT_MS);
   }
 
   /** Waits until `count` processes of the Fastify example listen. Returns their ids. */
@@ -124,7 +124,7 @@ export function ask(port: number, path: string, body?: unknown): Promise<Answer>
   const post = { method: "POST", headers: { "content-type": "application/json" } };
   const options = { host: "127.0.0.1", port, path, agent: false, ...(body !== undefined && post) };
   return new Promise((resolve, reject) => {
-    request({ ...options, signal: AbortSignal.timeout(PATIENCE_MS) }, (response) => {
+    request({ ...options, signal: AbortSignal.timeout(LONG_TIMEOUT_MS) }, (response) => {
       const { statusCode: status } = response;
       json(response).then((value) => resolve({ status, body: value as Answer["body"] }), reject);
     })

@@ -9,7 +9,7 @@ import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { RaftClient } from "quorate/raft-clients";
 import type { Row } from "../machine.ts";
-import { Cluster, freePort, PATIENT, until } from "./support.ts";
+import { Cluster, freePort, LONG_TIMEOUT, until } from "./support.ts";
 
 const KILLS = Number(process.env.KILLS ?? 100);
 const DATABASE_MIB = Number(process.env.DATABASE_MIB ?? 1024);
@@ -20,11 +20,11 @@ const EQUAL = ["equal", "equal", "equal"];
 async function startBank(t: TestContext, envOf: (id: string) => Record<string, string> = () => ({})): Promise<Cluster> {
   const cluster = await Cluster.create(t);
   for (const id of cluster.ids) cluster.start(id, envOf(id));
-  for (const name of ["a", "b"]) await cluster.db.run("open", { name, balance: 1_000_000 }, PATIENT);
+  for (const name of ["a", "b"]) await cluster.db.run("open", { name, balance: 1_000_000 }, LONG_TIMEOUT);
   return cluster;
 }
 
-const transfer = ({ db }: Cluster, memo = "") => db.run("transfer", { source: "a", target: "b", amount: 1, memo }, PATIENT);
+const transfer = ({ db }: Cluster, memo = "") => db.run("transfer", { source: "a", target: "b", amount: 1, memo }, LONG_TIMEOUT);
 const ready = (cluster: Cluster, id: string) => until(() => cluster.quorate("status", "--ready", "--endpoints", cluster.addresses[id]));
 
 test("each instance of the service takes transactions, and the next one sees them at once", async (t) => {
@@ -51,7 +51,7 @@ test("each instance of the service takes transactions, and the next one sees the
 
 test("the schema migrates when the last member has the new program, and members in different time zones stay equal", async (t) => {
   const cluster = await startBank(t, () => ({ VERSIONS: "1" }));
-  const freeze = () => cluster.db.run("freeze", { name: "a", frozen: 1 }, PATIENT);
+  const freeze = () => cluster.db.run("freeze", { name: "a", frozen: 1 }, LONG_TIMEOUT);
   for (const id of cluster.ids) {
     await transfer(cluster);
     await assert.rejects(freeze(), /version 1 has no transaction freeze/);
@@ -83,7 +83,7 @@ test("an overflow of AUTOINCREMENT stops no member, and status, members, backup 
   const restored = await Cluster.create(t, ["n1"]);
   await restored.quorate("bootstrap", "--backup", file, "--id", "n1", "--address", restored.addresses.n1, "--data", join(restored.folder, "n1"));
   restored.start("n1");
-  assert.deepEqual(await restored.db.query("transfers", { after: 0 }, PATIENT), transfers);
+  assert.deepEqual(await restored.db.query("transfers", { after: 0 }, LONG_TIMEOUT), transfers);
   assert.equal((await transfer(restored))[0].id, 3);
 });
 
@@ -102,7 +102,7 @@ test("the leader refuses writes with RAFT_NO_SPACE while space is low, until row
 test("a disk that fails stops only its member, which catches up after a restart", async (t) => {
   // The files of the log are smaller than this limit.
   const cluster = await startBank(t, (id): Record<string, string> => (id === "n3" ? { MAX_FILE_MIB: "20" } : {}));
-  for (let n = 0; n < 30; n++) await cluster.db.run("fill", { rows: 1000 }, PATIENT);
+  for (let n = 0; n < 30; n++) await cluster.db.run("fill", { rows: 1000 }, LONG_TIMEOUT);
   await until(() => !cluster.isRunning("n3"));
   assert.match(cluster.log, /^n3: .*disk I\/O error/m);
   assert.equal((await transfer(cluster))[0].id, 30_001);
@@ -127,10 +127,10 @@ test(`the bank keeps its sum, and loses or repeats no transfer, under ${KILLS} k
       const [source, target] = randomInt(2) === 0 ? ["a", "b"] : ["b", "a"];
       // The padding causes frequent flushes.
       const args = { source, target, amount: randomInt(1, 100), memo: `${sent++}`, padding: "x".repeat(4000) };
-      const [row] = await db.run("transfer", args, PATIENT);
+      const [row] = await db.run("transfer", args, LONG_TIMEOUT);
       acknowledged.set(args.memo, row);
       balance += source === "a" ? -args.amount : args.amount;
-      assert.deepEqual(await db.query("total", {}, PATIENT), [{ total: 2_000_000 }]);
+      assert.deepEqual(await db.query("total", {}, LONG_TIMEOUT), [{ total: 2_000_000 }]);
       await setTimeout(randomInt(20));
     }
   };
@@ -142,11 +142,11 @@ test(`the bank keeps its sum, and loses or repeats no transfer, under ${KILLS} k
         await cluster.kill("n3");
         start("n4");
         await cluster.probe("n4");
-        await cluster.quorate("members", "replace", "n3", `n4=${cluster.addresses.n4}`, "--timeout", `${PATIENT.timeoutMs}`);
+        await cluster.quorate("members", "replace", "n3", `n4=${cluster.addresses.n4}`, "--timeout", `${LONG_TIMEOUT.timeoutMs}`);
         ids = ["n1", "n2", "n4"];
       }
       // In turns: the leader, any member, and all members.
-      const victims = [[(await admin.waitForLeader(PATIENT)).id], [ids[randomInt(3)]], ids][round % 3];
+      const victims = [[(await admin.waitForLeader(LONG_TIMEOUT)).id], [ids[randomInt(3)]], ids][round % 3];
       assert.ok(
         ids.every((id) => cluster.isRunning(id)),
         cluster.log,
@@ -163,7 +163,7 @@ test(`the bank keeps its sum, and loses or repeats no transfer, under ${KILLS} k
   await Promise.all([kill().finally(() => (isDone = true)), ...Array.from({ length: 8 }, client)]);
 
   const stored: Row[] = [];
-  for (let page; (page = await db.query("transfers", { after: Number(stored.at(-1)?.id ?? 0) }, PATIENT)).length > 0;) stored.push(...page);
+  for (let page; (page = await db.query("transfers", { after: Number(stored.at(-1)?.id ?? 0) }, LONG_TIMEOUT)).length > 0;) stored.push(...page);
   assert.equal(stored.length, sent);
   assert.deepEqual(new Map(stored.map(({ memo, id, receipt, at }) => [memo, { id, receipt, at }])), acknowledged);
   assert.equal((await db.query("account", { name: "a" }))[0].balance, balance);
@@ -174,7 +174,7 @@ test(`the bank keeps its sum, and loses or repeats no transfer, under ${KILLS} k
 
 test(`with ${DATABASE_MIB} MiB, a snapshot and a verify need little memory and delay no write, and a restart applies only the last commands`, async (t) => {
   const cluster = await startBank(t);
-  for (let n = 0; n < DATABASE_MIB; n++) await cluster.db.run("fill", { rows: 1024 }, PATIENT);
+  for (let n = 0; n < DATABASE_MIB; n++) await cluster.db.run("fill", { rows: 1024 }, LONG_TIMEOUT);
   await until(async () =>
     (await Promise.all(cluster.ids.map((id) => cluster.probe(id)))).every(({ applied }) => applied >= DATABASE_MIB + 2),
   );
@@ -209,7 +209,7 @@ test(`with ${DATABASE_MIB} MiB, a snapshot and a verify need little memory and d
 
   await t.test("restart", async () => {
     const admin = RaftClient.connect({ endpoints: Object.values(cluster.addresses) });
-    const { commitIndex } = await admin.waitForLeader(PATIENT).finally(() => admin.close());
+    const { commitIndex } = await admin.waitForLeader(LONG_TIMEOUT).finally(() => admin.close());
     const { index: flushed } = await cluster.probe("n1");
     await cluster.kill("n1");
     cluster.start("n1");

@@ -18,11 +18,11 @@ process.on("exit", () => rmSync(scratch, { recursive: true, force: true }));
 export const newFolder = (): string => mkdtempSync(join(scratch, "t"));
 
 /** Only ends a test that hangs. */
-export const PATIENT = { timeoutMs: 120_000 };
+export const LONG_TIMEOUT = { timeoutMs: 120_000 };
 
 /** Calls `attempt` until it neither throws nor returns false. */
 export async function until(attempt: () => unknown): Promise<void> {
-  const deadline = Date.now() + PATIENT.timeoutMs;
+  const deadline = Date.now() + LONG_TIMEOUT.timeoutMs;
   for (; ; await setTimeout(100)) {
     try {
       if ((await attempt()) === false) throw new Error(`still false: ${attempt}`);

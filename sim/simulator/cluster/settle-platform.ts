@@ -66,8 +66,8 @@ export async function settlePlatform(
   platform.fill();
 
   // Few seeds wait until dead learners are dropped, because that takes long.
-  const isPatient = new Rng(schedule.seed, "patient").chance(100_000);
-  const problem = (): string | undefined => problemOf(simulation, platform, isPatient);
+  const awaitsLearners = new Rng(schedule.seed, "patient").chance(100_000);
+  const problem = (): string | undefined => problemOf(simulation, platform, awaitsLearners);
   const limit = HEALED_WITHIN + FORGOTTEN_WITHIN;
   let steady = 0;
   let seen = ghost.golden.configuration;
@@ -94,7 +94,7 @@ function isStranded(platform: Platform, { disk: { durable } }: SimProcess): bool
 function problemOf(
   { safety }: Simulation,
   platform: Platform,
-  isPatient: boolean,
+  awaitsLearners: boolean,
 ): string | undefined {
   const { configuration } = safety.ghost.golden;
   if (configuration === undefined) return "nothing is committed";
@@ -103,7 +103,7 @@ function problemOf(
   const zones = new Map(
     platform.instances.map((each) => [platform.idOf(each), platform.zoneOf(each.slot)]),
   );
-  const dead = [...voters, ...(isPatient ? learners : [])].find(({ id }) => !zones.has(id));
+  const dead = [...voters, ...(awaitsLearners ? learners : [])].find(({ id }) => !zones.has(id));
   if (dead !== undefined) return `${nameOf(dead.id)} is gone, but is still a member`;
   const ids = [...voters, ...learners].map(({ id }) => id);
   const stranger = platform.instances.find((each) => !ids.includes(platform.idOf(each) ?? ""));

@@ -28,7 +28,7 @@ import { DirectWorkload, type DirectCall, type Send } from "./workload.ts";
 export const NAME = "rows";
 
 /** Time in milliseconds between two looks of the operator, and for which a piece of advice must stand before it is followed. */
-const [LOOK_MS, PATIENCE_MS] = [250, 1500];
+const [LOOK_MS, ADVICE_DELAY_MS] = [250, 1500];
 const MAX_BURST = 8;
 
 const SILENT = /answers no clients|is being repaired/;
@@ -126,7 +126,7 @@ export class Replicas {
       this.#verify(world);
       call.doubt = silent?.text ?? call.doubt;
       const sinceUs = silent === undefined ? calmSinceUs : scheduler.nowUs;
-      if (scheduler.nowUs > sinceUs + 2000 * PATIENCE_MS) call.outcome = "ok";
+      if (scheduler.nowUs > sinceUs + 2000 * ADVICE_DELAY_MS) call.outcome = "ok";
       else scheduler.after(1000 * LOOK_MS, KIND.fault, undefined, () => look(sinceUs));
     };
     look(scheduler.nowUs);
@@ -177,13 +177,16 @@ export class Replicas {
     const { nowUs } = world.scheduler;
     // The liveness phase stops some nodes for good, and has no time for a repair that waits for one of them.
     const untilEndMs = world.schedule.durationMs - nowUs / 1000;
-    if (untilEndMs >= 0 && untilEndMs < PATIENCE_MS) return;
+    if (untilEndMs >= 0 && untilEndMs < ADVICE_DELAY_MS) return;
     const slots = Array.from({ length: world.schedule.nodes }, (_, slot) => slot);
     for (const slot of rng.shuffled(slots)) {
       const text = world.nodeAt(slot)?.status().waitingFor ?? "";
       const before = this.#advice.get(slot);
       if (before?.text !== text) this.#advice.set(slot, { text, sinceUs: nowUs });
-      else if (nowUs >= before.sinceUs + 1000 * PATIENCE_MS && this.#follow(world, slot, text, rng))
+      else if (
+        nowUs >= before.sinceUs + 1000 * ADVICE_DELAY_MS &&
+        this.#follow(world, slot, text, rng)
+      )
         return this.#advice.clear();
     }
   }

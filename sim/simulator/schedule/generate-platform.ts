@@ -146,7 +146,7 @@ class Draws {
     return [...drafts, { when, action: { type: "kill-successor" } }];
   }
 
-  /** Draws faults that outlast the patience of an instance: a second cluster, and an outage during which instances close. */
+  /** Draws faults that outlast the timeouts of an instance: a second cluster, and an outage during which instances close. */
   longFaults(): readonly Draft[] {
     const rng = this.#rng;
     const second: Action = { type: "second-cluster", forMs: TIMEOUT_MS * rng.between(4, 30) };

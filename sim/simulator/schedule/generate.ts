@@ -161,7 +161,7 @@ function drawSize(rng: Rng): number {
   return rng.pick([1, 2, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7]);
 }
 
-/** In a fifth of the runs, followers are patient with their leader. */
+/** In a fifth of the runs, followers give their leader a grace period. */
 function drawGrace(rng: Rng, { electionTimeoutMs = 500 }: RaftSettings): RaftSettings {
   return rng.chance(200_000) ? { leaderGraceMs: electionTimeoutMs / rng.pick([1, 2]) } : {};
 }

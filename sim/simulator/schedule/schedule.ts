@@ -102,7 +102,7 @@ export const LIGHT_DRILLS = [
   "hanging-majority",
   "lost-appends",
   "stuck-machine",
-  "patient-followers",
+  "longer-timeouts",
   "silent-address",
   "killed-reader",
   "transfer-with-reader",

@@ -25,7 +25,7 @@ const BYTES_PER_MS = 1024;
 const LARGE_BYTES = 1024;
 
 /** Maximum wait for the answer to a request while the node still answers pings, as a multiple of the normal time limit. */
-const MAX_PATIENCE = 30;
+const MAX_TIMEOUT_FACTOR = 30;
 
 /** The target and the time limits of one connection attempt. */
 export interface Route {
@@ -296,7 +296,10 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     if (this.ended || (oldest === undefined && this.#waiting.size === 0)) return;
     const now = this.#clock.now();
     const timeoutMs = this.#attemptTimeoutMs + Math.floor((oldest?.bytes ?? 0) / BYTES_PER_MS);
-    const excusedAt = Math.min(this.#aliveAt, (oldest?.sentAt ?? now) + MAX_PATIENCE * timeoutMs);
+    const excusedAt = Math.min(
+      this.#aliveAt,
+      (oldest?.sentAt ?? now) + MAX_TIMEOUT_FACTOR * timeoutMs,
+    );
     const silentMs = now - Math.max(oldest?.sentAt ?? -Infinity, this.#progressAt, excusedAt);
     const pingAfterMs = this.#attemptTimeoutMs / 2;
     const uncheckedMs = Math.max(silentMs, this.#waiting.size > 0 ? now - this.#pingedAt : 0);

@@ -9,7 +9,7 @@ import type { Clock, Timer } from "../interfaces/clock.ts";
 import { URGENT } from "../protocol/requests.ts";
 import { atLimit, BOUNDS, type Bounds } from "../util/bounds.ts";
 import { LinkedQueue } from "../util/linked-queue.ts";
-import { PATIENCE, Shedder } from "../util/load-shedding.ts";
+import { QUEUE_TIMEOUT_PART, Shedder } from "../util/load-shedding.ts";
 import { isVital, laneOf, Operation } from "./operation.ts";
 import type { OperationRequest, RequestOwner } from "./operation.ts";
 import type { ClientSettings } from "./options.ts";
@@ -110,8 +110,11 @@ export class Lanes {
   }
 
   /** Returns the time in milliseconds for which a call may wait on the node. */
-  patienceOf(call: Operation, now: number): number {
+  queueTimeoutOf(call: Operation, now: number): number {
     if (isVital(call.request)) return call.lane === "urgent" ? URGENT : Infinity;
-    return Math.min(PATIENCE * (call.deadline - now), this.#shedder?.limitMs(call) ?? Infinity);
+    return Math.min(
+      QUEUE_TIMEOUT_PART * (call.deadline - now),
+      this.#shedder?.limitMs(call) ?? Infinity,
+    );
   }
 }

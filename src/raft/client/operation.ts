@@ -23,7 +23,7 @@ import { RaftError, type RaftErrorCode } from "../errors.ts";
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { ClientSession } from "./session.ts";
 import type { ReadType } from "../protocol/requests.ts";
-import { PATIENCE, type Patience } from "../util/load-shedding.ts";
+import { QUEUE_TIMEOUT_PART, type QueueTimeout } from "../util/load-shedding.ts";
 
 export type OperationRequest =
   /** A command for the log, sent in a session. */
@@ -144,7 +144,7 @@ export type AcceptInCall<Value> = (
   call: CallLimits,
 ) => Value | Promise<Value>;
 
-export class Operation implements Patience {
+export class Operation implements QueueTimeout {
   readonly request: OperationRequest;
   /** Time of the call, in milliseconds of the clock. */
   readonly startedAt: number;
@@ -214,8 +214,8 @@ export class Operation implements Patience {
     return this.startedAt + this.timeoutMs;
   }
 
-  get patienceMs(): number {
-    return isVital(this.request) ? Infinity : PATIENCE * (this.deadline - this.since);
+  get queueTimeoutMs(): number {
+    return isVital(this.request) ? Infinity : QUEUE_TIMEOUT_PART * (this.deadline - this.since);
   }
 
   /** Weight of the call in its lane's limit of requests in flight. */

@@ -18,7 +18,7 @@ import { isPromise } from "../util/promises.ts";
 import { applyError } from "./failures.ts";
 import { refusalError } from "./proposals.ts";
 import { atLimit } from "../util/bounds.ts";
-import { Line, Shares, SHED, Shedder, type Patience } from "../util/load-shedding.ts";
+import { Line, Shares, SHED, Shedder, type QueueTimeout } from "../util/load-shedding.ts";
 
 /** The kinds of reads, which `NodeReadOptions` describes. */
 export type Consistency = "linearizable" | "lease" | "local";
@@ -34,7 +34,7 @@ export interface Read<Query, Answer> {
   readonly handler: CompletionHandler<Answer>;
   readonly requestId: number;
   /** Only the reads of clients have it. */
-  readonly patience?: Patience | undefined;
+  readonly timeout?: QueueTimeout | undefined;
   /** Whether the read has the consistency `"local"`. Set by `Reads`. */
   readonly isLocal?: boolean;
 }
@@ -114,12 +114,12 @@ export class Reads<Query, Answer> {
     consistency: Consistency,
     index?: LogIndex,
   ): RaftError | undefined {
-    const { query, handler, requestId, patience } = given;
-    if (atLimit("maxReads", this.#places.isFullFor(patience?.sender, this.#maxReads)))
+    const { query, handler, requestId, timeout } = given;
+    if (atLimit("maxReads", this.#places.isFullFor(timeout?.sender, this.#maxReads)))
       return rejection("RAFT_OVERLOADED", `${this.#places.total} reads are waiting already`);
-    this.#places.add(patience?.sender, 1);
+    this.#places.add(timeout?.sender, 1);
     const read: Read<Query, Answer> =
-      consistency === "local" ? { query, handler, requestId, patience, isLocal: true } : given;
+      consistency === "local" ? { query, handler, requestId, timeout, isLocal: true } : given;
     if (index === undefined) this.#queues[consistency].push(read);
     else this.#confirmed.push({ index, reads: [read] });
     return undefined;
@@ -195,7 +195,7 @@ export class Reads<Query, Answer> {
   #shed(): void {
     this.#shedder.search(this.#hooks.clock.now(), (isLate) => {
       for (const reads of [this.#inLine, this.#deferred.all])
-        for (const read of reads) if (isLate(read.patience)) this.#fail([read], SHED);
+        for (const read of reads) if (isLate(read.timeout)) this.#fail([read], SHED);
     });
   }
 
@@ -210,7 +210,7 @@ export class Reads<Query, Answer> {
     if (this.#deferred.size > 0) this.#deferred.delete(read);
     const wait = this.#waiting.size === 0 ? undefined : this.#waiting.get(read);
     if (wait === undefined) {
-      this.#places.add(read.patience?.sender, -1);
+      this.#places.add(read.timeout?.sender, -1);
       return;
     }
     this.#waiting.delete(read);
@@ -226,7 +226,7 @@ export class Reads<Query, Answer> {
 
   #askNew(read: Read<Query, Answer>, index: LogIndex): void {
     if (this.#canAsk(read)) this.#ask(read, index);
-    else this.#deferred.add(read, read.patience?.sender);
+    else this.#deferred.add(read, read.timeout?.sender);
   }
 
   #askDeferred(index: LogIndex): void {
@@ -275,14 +275,14 @@ export class Reads<Query, Answer> {
     const isFirst = !this.#waiting.has(read);
     this.#waiting.set(read, result);
     if (result.lineUp !== undefined) this.#inLine.add(read);
-    result.lineUp?.(read.patience?.sender);
+    result.lineUp?.(read.timeout?.sender);
     result.listen((answer) => {
       this.#inLine.delete(read);
       this.#woken.push({ read, answer });
       this.#hooks.onWake();
     });
     if (!isFirst) return;
-    this.#places.add(read.patience?.sender, -1);
+    this.#places.add(read.timeout?.sender, -1);
     const cancel = (error: RaftError): void => {
       if (this.#waiting.has(read)) this.#fail([read], error);
     };

@@ -5,13 +5,13 @@
  * ```
  * 0         1                              5
  * | version | number of requests (32 bits) | request ...                            a frame
- * | kind | id (64 bits) | patience (32 bits) | body length (32 bits) | body |       a request; integers are big-endian
+ * | kind | id (64 bits) | queue timeout (32 bits) | body length (32 bits) | body |  a request; integers are big-endian
  * ```
  *
  * The ids of a connection increase. The response to a request repeats its id. The body of a proposal is the command. The other
  * bodies are MessagePack. A confirmation comes before its query: `| term (64 bits) | length of the id (16 bits) | id |`.
  *
- * The patience is the time in milliseconds for which a command or a query may wait for its turn (`util/load-shedding.ts`). 0 means no limit.
+ * The queue timeout is the time in milliseconds for which a command or a query may wait for its turn (`util/load-shedding.ts`). 0 means no limit.
  */
 
 import { encode } from "../codec/msgpack.ts";
@@ -68,17 +68,17 @@ type RequestOf<Command, Query> =
 /** A request that has no id yet. The query is already encoded in MessagePack. */
 export type RequestBody = RequestOf<SessionCommand, Uint8Array>;
 
-/** A request to send. Without `patienceMs`, it may wait for any time. */
+/** A request to send. Without `queueTimeoutMs`, it may wait for any time. */
 export interface TimedRequest {
   readonly body: RequestBody;
-  readonly patienceMs?: number;
+  readonly queueTimeoutMs?: number;
 }
 
-/** The patience of a command that passes the waiting ones, and is never refused. */
+/** The queue timeout of a command that passes the waiting ones, and is never refused. */
 export const URGENT: number = 2 ** 32 - 1;
 
 /** A received request. The command is still encoded. No other unanswered request of the connection has the same id. */
-export type ClientRequest = { readonly id: number; patienceMs?: number } & (
+export type ClientRequest = { readonly id: number; queueTimeoutMs?: number } & (
   | Exclude<RequestOf<Uint8Array, unknown>, { readonly type: ReadType }>
   /** A read. `bytes` is the size of its encoded query. */
   | (ReadOf<unknown> & { readonly bytes?: number })
@@ -150,7 +150,7 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
   for (let queryBytes = 0; requests.length < count;) {
     const kind = reader.byte();
     const id = reader.integer();
-    const patienceMs = reader.uint32();
+    const queueTimeoutMs = reader.uint32();
     const body = reader.bytes(reader.uint32());
     // Decoded queries can be fifty times as large, and 130 times if they have little besides nested objects.
     if (
@@ -162,7 +162,7 @@ export function decodeRequests(frame: Uint8Array): readonly ClientRequest[] {
     // A view would keep all of a large frame in memory. The client of this package sends each large request alone.
     const needsCopy = count > 1 && frame.length > TARGET_FRAME_BYTES;
     const request = requestFrom(kind, id, needsCopy ? new Uint8Array(body) : body);
-    if (patienceMs > 0) request.patienceMs = patienceMs;
+    if (queueTimeoutMs > 0) request.queueTimeoutMs = queueTimeoutMs;
     requests.push(request);
   }
   if (!reader.isAtEnd) throw badFrame(`contains more than the announced ${count} requests`);
@@ -220,11 +220,11 @@ function frameOf(requests: readonly TimedRequest[], firstId: number, bytes: numb
   writer.byte(PROTOCOL_VERSION);
   writer.uint32(requests.length);
   let id = firstId;
-  for (const { body, patienceMs = Infinity } of requests) {
+  for (const { body, queueTimeoutMs = Infinity } of requests) {
     const confirmation = body.type === "read" ? body.confirmation : undefined;
     writer.byte(KINDS[confirmation === undefined ? body.type : "confirmed-read"]);
     writer.integer(id);
-    writer.uint32(patienceMs > URGENT ? 0 : Math.max(1, Math.ceil(patienceMs)));
+    writer.uint32(queueTimeoutMs > URGENT ? 0 : Math.max(1, Math.ceil(queueTimeoutMs)));
     writer.uint32(bodyBytes(body));
     if (confirmation !== undefined) {
       const length = Buffer.byteLength(confirmation.id);

@@ -10,7 +10,7 @@ import type { RaftError } from "../errors.ts";
 import { URGENT } from "../protocol/requests.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { atLimit, type Bounds } from "../util/bounds.ts";
-import { isSpared, Shares, SHED, Shedder, type Patience } from "../util/load-shedding.ts";
+import { isSpared, Shares, SHED, Shedder, type QueueTimeout } from "../util/load-shedding.ts";
 
 /** A command counts as large from this part of `Bounds.runningBytes` on: 1 KiB by default. */
 const LARGE_PART = 1 / 4096;
@@ -32,7 +32,7 @@ const SMALL_PER_LARGE = 8;
 
 /** The connection to which a queue belongs. */
 interface Owner {
-  readonly run: (command: Uint8Array, id: number, patience: Patience) => void;
+  readonly run: (command: Uint8Array, id: number, timeout: QueueTimeout) => void;
   readonly fail: (id: number, error: RaftError) => void;
 }
 
@@ -92,7 +92,7 @@ export class CommandQueue {
   readonly #bounds: Bounds;
   readonly #owner: Owner;
   /** The waiting commands, the sizes of the large ones that run, and those in the log, by request id. */
-  readonly #waiting = new Map<number, { command: Uint8Array; patience: Patience }>();
+  readonly #waiting = new Map<number, { command: Uint8Array; timeout: QueueTimeout }>();
   readonly #running = new Map<number, number>();
   readonly #logged = new Map<number, { at: number; weight: number }>();
   /** The used part of this queue's turn. The queue keeps its place until this reaches 1. */
@@ -106,18 +106,19 @@ export class CommandQueue {
   }
 
   /** Runs a command now or in its turn. Returns false if there is no room for it. */
-  add(command: Uint8Array, id: number, patience: Patience): boolean {
+  add(command: Uint8Array, id: number, timeout: QueueTimeout): boolean {
     const load = this.#load;
     const isCrowded = load.runningBytes >= this.#bounds.runningBytes || load.queues.size > 0;
-    const isBehind = patience.patienceMs !== URGENT && (this.#waiting.size > 0 || load.isLogFull);
+    const isBehind =
+      timeout.queueTimeoutMs !== URGENT && (this.#waiting.size > 0 || load.isLogFull);
     if (!isBehind && !(isCrowded && this.#isLarge(command))) {
-      this.#start(command, id, patience);
+      this.#start(command, id, timeout);
       return true;
     }
     const [bytes, limit] = [load.waitingBytes, this.#bounds.waitingCommandBytes];
     const isFull = 4 * bytes.of(this) >= limit || bytes.isFullFor(this, limit);
     if (atLimit("waitingCommandBytes", isFull)) return false;
-    this.#waiting.set(id, { command, patience });
+    this.#waiting.set(id, { command, timeout });
     bytes.add(this, command.length);
     load.queues.add(this);
     return true;
@@ -168,8 +169,8 @@ export class CommandQueue {
   #shed(): void {
     this.#load.shedder.search(this.#clock.now(), (isLate) => {
       for (const queue of this.#load.queues)
-        for (const [id, { patience }] of queue.#waiting)
-          if (isLate(patience) && queue.withdraw(id)) queue.#owner.fail(id, SHED);
+        for (const [id, { timeout }] of queue.#waiting)
+          if (isLate(timeout) && queue.withdraw(id)) queue.#owner.fail(id, SHED);
     });
   }
 
@@ -182,13 +183,13 @@ export class CommandQueue {
       const isFull = atLimit("runningBytes", load.runningBytes >= this.#bounds.runningBytes);
       let room = isFull ? 0 : TURN_PART * this.#bounds.runningBytes;
       const end = load.logged + load.turnWeight;
-      for (const [id, { command, patience }] of queue.#waiting) {
+      for (const [id, { command, timeout }] of queue.#waiting) {
         const isUsedUp = queue.#used >= 1 && load.logged >= end;
         if (load.isLogFull || isUsedUp || (room <= 0 && this.#isLarge(command))) break;
         room -= command.length;
-        queue.#used += costOf(command, patience);
+        queue.#used += costOf(command, timeout);
         queue.withdraw(id);
-        queue.#start(command, id, patience);
+        queue.#start(command, id, timeout);
       }
       if (queue.#used >= 1 || (!isFull && room <= 0)) queue.#endTurn();
     }
@@ -199,7 +200,7 @@ export class CommandQueue {
    * small ones keep up with a flood of large ones, as in deficit round robin (Shreedhar and Varghese, 1996). A sender whose commands are being
    * refused is a part of the flood.
    */
-  #costs(): (command: Uint8Array, patience: Patience) => number {
+  #costs(): (command: Uint8Array, timeout: QueueTimeout) => number {
     const sizeOf = (command?: Uint8Array): number =>
       (command?.length ?? 0) + LARGE_PART * this.#bounds.runningBytes;
     const sizes = Array.from(this.#load.queues, (queue) =>
@@ -209,8 +210,8 @@ export class CommandQueue {
     const smallest = sizes.reduce((least, size) => Math.min(least, size), Infinity);
     const small = sizes.filter((size) => size < SMALL_PER_LARGE * smallest).length;
     const minimum = Math.min(1, small / (SMALL_PER_LARGE * (sizes.length - small)));
-    return (command, patience) =>
-      patience.patienceMs < URGENT && !isSpared(patience)
+    return (command, timeout) =>
+      timeout.queueTimeoutMs < URGENT && !isSpared(timeout)
         ? 1
         : Math.max(minimum, sizeOf(command) / average);
   }
@@ -221,12 +222,12 @@ export class CommandQueue {
     if (this.#waiting.size > 0) this.#load.queues.add(this);
   }
 
-  #start(command: Uint8Array, id: number, patience: Patience): void {
+  #start(command: Uint8Array, id: number, timeout: QueueTimeout): void {
     if (this.#isLarge(command)) {
       this.#running.set(id, command.length);
       this.#load.runningBytes += command.length;
     }
-    this.#owner.run(command, id, patience);
+    this.#owner.run(command, id, timeout);
   }
 
   #isLarge({ length }: Uint8Array): boolean {

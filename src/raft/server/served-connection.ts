@@ -30,7 +30,7 @@ import type { SessionResult } from "../codec/sessions.ts";
 import { Outbox } from "./outbox.ts";
 import type { ClientHost, ClientServer, ClientServerOptions, Reader } from "./server.ts";
 import { version } from "../util/environment.ts";
-import type { Patience } from "../util/load-shedding.ts";
+import type { QueueTimeout } from "../util/load-shedding.ts";
 
 const CONSISTENCY = {
   read: "linearizable",
@@ -131,7 +131,7 @@ export class ServedConnection<Query, Result, Answer>
     this.#options = options;
     this.#bounds = bounds;
     this.#commands = new CommandQueue(server.load, clock, bounds, {
-      run: (command, id, patience) => this.#propose(command, id, patience),
+      run: (command, id, timeout) => this.#propose(command, id, timeout),
       fail: (id, error) => this.#fail(id, error),
     });
     server.onOpen(this);
@@ -159,8 +159,8 @@ export class ServedConnection<Query, Result, Answer>
       if (request.id <= this.#lastId)
         throw badFrame(`has the request id ${request.id} after ${this.#lastId}; ids must increase`);
       this.#lastId = request.id;
-      const patienceMs = request.patienceMs ?? Infinity;
-      if (!this.#closed) this.#accept(request, { since, patienceMs, sender: this.#sender });
+      const queueTimeoutMs = request.queueTimeoutMs ?? Infinity;
+      if (!this.#closed) this.#accept(request, { since, queueTimeoutMs, sender: this.#sender });
     }
   }
 
@@ -255,7 +255,7 @@ export class ServedConnection<Query, Result, Answer>
     else this.#fail(id, kind === "result" ? NO_ROOM_FOR_RESULT : NO_ROOM_FOR_ANSWER);
   }
 
-  #accept(request: ClientRequest, patience: Patience): void {
+  #accept(request: ClientRequest, timeout: QueueTimeout): void {
     if (request.type === "cancel") return this.#cancel(request.id, request.query);
     const refusal = this.#refusal() ?? this.#guard.check(request);
     if (refusal !== undefined) {
@@ -265,13 +265,13 @@ export class ServedConnection<Query, Result, Answer>
     switch (request.type) {
       case "propose":
         this.#outstanding += 1;
-        if (!this.#commands.add(request.command, request.id, patience))
+        if (!this.#commands.add(request.command, request.id, timeout))
           this.#fail(request.id, NO_ROOM_FOR_COMMAND);
         return;
       case "read":
       case "lease-read":
       case "local-read":
-        this.#read(request, patience);
+        this.#read(request, timeout);
         return;
       case "status": {
         const status = {
@@ -313,15 +313,15 @@ export class ServedConnection<Query, Result, Answer>
     }
   }
 
-  #propose(command: Uint8Array, id: number, patience: Patience): void {
-    const { patient } = this.#server;
+  #propose(command: Uint8Array, id: number, timeout: QueueTimeout): void {
+    const { delayed } = this.#server;
     if (this.#options.canWait?.(command) === true)
-      return patient.add(() => this.#submit(command, id, patience));
-    patient.submitAll();
-    this.#submit(command, id, patience);
+      return delayed.add(() => this.#submit(command, id, timeout));
+    delayed.submitAll();
+    this.#submit(command, id, timeout);
   }
 
-  #submit(received: Uint8Array, id: number, patience: Patience): void {
+  #submit(received: Uint8Array, id: number, timeout: QueueTimeout): void {
     const command = this.#guard.attributed(this.#options.complete?.(received) ?? received);
     const writes = this.#options.writesIn?.(command) ?? 1;
     if (writes !== 1) this.#batchSizes.set(id, writes);
@@ -329,7 +329,7 @@ export class ServedConnection<Query, Result, Answer>
     const rewriter = this.#options.rewriters?.find((each) => each.wants(command));
     if (rewriter !== undefined) {
       const isAbandoned = (): boolean => this.#closed;
-      return rewriter.add({ bytes: command, handler: this, id, patience, isAbandoned });
+      return rewriter.add({ bytes: command, handler: this, id, timeout, isAbandoned });
     }
     this.#commands.onLogged(id, writes);
     this.#host.submitEncoded(command, this, id);
@@ -379,11 +379,11 @@ export class ServedConnection<Query, Result, Answer>
     );
   }
 
-  #read(request: ClientRequest & { readonly type: ReadType }, patience: Patience): void {
+  #read(request: ClientRequest & { readonly type: ReadType }, timeout: QueueTimeout): void {
     const { id, type, query: value, bytes = 0, confirmation } = request;
     let query: Query;
     try {
-      query = this.#options.parseQuery(value, this.#reader, patience);
+      query = this.#options.parseQuery(value, this.#reader, timeout);
     } catch (error) {
       if (!isRaftError(error)) throw error;
       this.#respond({ type: "failed", id, error });
@@ -393,8 +393,8 @@ export class ServedConnection<Query, Result, Answer>
     if (!this.#begin(id, bytes + (overheadOf(query) ?? 0))) return;
     this.#server.reads.onRequest();
     if (confirmation === undefined)
-      this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type], patience);
-    else this.#host.submitConfirmed(query, this.#reads, id, confirmation, patience);
+      this.#host.submitRead(query, this.#reads, id, CONSISTENCY[type], timeout);
+    else this.#host.submitConfirmed(query, this.#reads, id, confirmation, timeout);
   }
 
   /** Counts a query of this size until it is answered. Refuses it and returns false if there is no room. */

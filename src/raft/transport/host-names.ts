@@ -15,7 +15,7 @@ import type { Clock } from "../interfaces/clock.ts";
 import { onAbort, Scope } from "../util/scope.ts";
 
 /** Time in milliseconds for which a caller waits for new addresses if earlier ones are known. */
-const PATIENCE_MS = 50;
+const LOOK_UP_TIMEOUT_MS = 50;
 
 /** Maximum number of names whose addresses are kept. */
 const MAX_NAMES = 1024;
@@ -25,7 +25,7 @@ const known = new Map<string, LookupAddress[]>();
 const inFlight = new Map<string, Promise<LookupAddress[]>>();
 
 /**
- * Resolves with all addresses of `host`. If the look-up fails or takes longer than `PATIENCE_MS`, these are the last good ones, and a late
+ * Resolves with all addresses of `host`. If the look-up fails or takes longer than `LOOK_UP_TIMEOUT_MS`, these are the last good ones, and a late
  * answer serves the next call. If the name never had addresses, this waits for the system's resolver, and rejects with its error.
  */
 export function addressesOf(host: string, clock: Clock): Promise<LookupAddress[]> {
@@ -34,7 +34,7 @@ export function addressesOf(host: string, clock: Clock): Promise<LookupAddress[]
   const last = known.get(host);
   if (last === undefined) return fresh;
   return new Promise((resolve) => {
-    const timer = clock.setTimer(PATIENCE_MS, () => resolve(last));
+    const timer = clock.setTimer(LOOK_UP_TIMEOUT_MS, () => resolve(last));
     void fresh.then(resolve, () => resolve(last)).finally(() => timer.cancel());
   });
 }

@@ -8,7 +8,7 @@
  * - With a long time limit, the queue stays long. Each call is slow, also for a long time after the overload.
  *
  * So a call has two limits, as in Facebook's variant of CoDel (Maurer, "Fail at Scale", 2015). It may wait for most of its time, which is
- * its patience. But if the queue has been overloaded for longer than that, this is no burst, and the call only waits briefly.
+ * its queue timeout. But if the queue has been overloaded for longer than that, this is no burst, and the call only waits briefly.
  *
  * Senders take turns (`Line`), and the brief limit is only for those whose calls were refused lately. So an overload hits those who send most.
  *
@@ -20,17 +20,17 @@ import type { Clock } from "../interfaces/clock.ts";
 import { BOUNDS, atLimit } from "./bounds.ts";
 
 /** Says how long a call may wait for its turn. */
-export interface Patience {
+export interface QueueTimeout {
   /** When the call began to wait, in milliseconds of the clock. */
   readonly since: number;
   /** `Infinity` if the call is never refused. */
-  readonly patienceMs: number;
+  readonly queueTimeoutMs: number;
   /** The connection of the call, if several share the queue. The `Shedder` notes when it has last refused one of its calls. */
   readonly sender?: { refusedAt: number };
 }
 
 /** The part of its remaining time for which a call may wait in one process. It is above a half, and leaves time for the work itself. */
-export const PATIENCE: number = 2 / 3;
+export const QUEUE_TIMEOUT_PART: number = 2 / 3;
 
 /**
  * The error of a call that has waited too long. Clients do not retry it. All calls share one object, because creating an error costs
@@ -54,8 +54,8 @@ const SEARCH_MS = 20;
 const MAX_REFUSALS = 1024;
 
 /** Returns whether the sender of a call is known, and has had no refusal lately. */
-export function isSpared({ since, patienceMs, sender }: Patience): boolean {
-  return sender !== undefined && since > sender.refusedAt + patienceMs;
+export function isSpared({ since, queueTimeoutMs, sender }: QueueTimeout): boolean {
+  return sender !== undefined && since > sender.refusedAt + queueTimeoutMs;
 }
 
 /** Decides which calls of one queue are refused. */
@@ -69,7 +69,7 @@ export class Shedder {
    * Calls `visit` unless it has just done so. `visit` must refuse each waiting call for which `isLate` returns true. Use this only when the
    * queue has made progress: a queue that stands still, for example without a leader, is not overloaded.
    */
-  search(now: number, visit: (isLate: (call: Patience | undefined) => boolean) => void): void {
+  search(now: number, visit: (isLate: (call: QueueTimeout | undefined) => boolean) => void): void {
     if (now < this.#searchedAt + SEARCH_MS) return;
     this.#searchedAt = now;
     let left = MAX_REFUSALS;
@@ -82,15 +82,17 @@ export class Shedder {
   }
 
   /** Returns the time in milliseconds for which a call may wait. */
-  limitMs(call: Patience): number {
-    const { since, patienceMs } = call;
-    if (isSpared(call)) return patienceMs;
-    const isLasting = this.#refusedAt - this.#overloadedSince >= patienceMs;
-    return isLasting && !this.#isOverAt(since) ? Math.min(BRIEF_MS, patienceMs / 2) : patienceMs;
+  limitMs(call: QueueTimeout): number {
+    const { since, queueTimeoutMs } = call;
+    if (isSpared(call)) return queueTimeoutMs;
+    const isLasting = this.#refusedAt - this.#overloadedSince >= queueTimeoutMs;
+    return isLasting && !this.#isOverAt(since)
+      ? Math.min(BRIEF_MS, queueTimeoutMs / 2)
+      : queueTimeoutMs;
   }
 
   /** Notes a refusal. Call it for those that `search` has not caused. */
-  onRefused({ since, sender }: Omit<Patience, "patienceMs">, now: number): void {
+  onRefused({ since, sender }: Omit<QueueTimeout, "queueTimeoutMs">, now: number): void {
     if (sender !== undefined) sender.refusedAt = now;
     if (this.#isOverAt(since)) this.#overloadedSince = since;
     this.#refusedAt = now;

@@ -61,7 +61,7 @@ export class InProcessReads implements Shortcuts {
   readonly #store: StoreCalls;
   readonly #clock: Clock;
   /** Time after which a read tries the next way: first the leader, then the local member, then any member. */
-  readonly #patienceMs: number;
+  readonly #fallbackTimeoutMs: number;
   readonly #loop: ReturnType<typeof loopOf>;
   /** The queries that have returned a promise without being `async`. */
   readonly #asynchronous = new WeakSet<object>();
@@ -81,7 +81,7 @@ export class InProcessReads implements Shortcuts {
     this.#calls = calls;
     this.#store = leases.calls;
     this.#clock = calls.settings.clock;
-    this.#patienceMs = calls.settings.attemptTimeoutMs / 4;
+    this.#fallbackTimeoutMs = calls.settings.attemptTimeoutMs / 4;
     this.#loop = loopOf(this.#clock);
     client.readThrough(this);
   }
@@ -92,7 +92,13 @@ export class InProcessReads implements Shortcuts {
     port: Port<readonly OwnRequest[], OwnAnswers>,
     queriesThrough?: (link: MirrorLink) => OwnQueries,
   ): () => void {
-    const member = new OwnMember(this.#clock, board, port, this.#patienceMs, this.#store.bounds);
+    const member = new OwnMember(
+      this.#clock,
+      board,
+      port,
+      this.#fallbackTimeoutMs,
+      this.#store.bounds,
+    );
     const queries = queriesThrough?.(member);
     [this.#member, this.#queries] = [member, queries];
     return () => {
@@ -132,7 +138,7 @@ export class InProcessReads implements Shortcuts {
     if (!isKey(key)) return this.#store.get(key, convert, options);
     const isAlone = !isLeaseRead && member.isIdle && this.#calls.isIdle;
     const deadline = this.#deadlineOf(options, now);
-    const mayTry = now >= this.#directPausedUntil && now + 3 * this.#patienceMs < deadline;
+    const mayTry = now >= this.#directPausedUntil && now + 3 * this.#fallbackTimeoutMs < deadline;
     const confirmation = isAlone && this.#wasLight && mayTry ? member.confirmation() : undefined;
     this.#wasLight = isAlone;
     if (confirmation !== undefined)
@@ -229,7 +235,7 @@ export class InProcessReads implements Shortcuts {
     options: ReadOptions,
     deadline: number,
   ): Promise<GetResult<Value>> {
-    const brief = { ...options, timeoutMs: Math.ceil(this.#patienceMs) };
+    const brief = { ...options, timeoutMs: Math.ceil(this.#fallbackTimeoutMs) };
     return this.#store
       .get(key, (value, migration) => convert(this.#weigh(value), migration), brief, confirmation)
       .catch((error: unknown) => {

@@ -42,12 +42,12 @@ export class NearbyQueries {
     const [startedAt, { signal, timeoutMs = usual }] = [clock.now(), options];
     const own = this.#try(query, options, startedAt);
     if (own === undefined) return await this.#readAsUsual(query, accept, options, startedAt);
-    const patience = new Scope(clock).endAfter(
+    const timeout = new Scope(clock).endAfter(
       Math.min(attemptTimeoutMs, timeoutMs / 2),
       () => "late",
     );
-    const done = await patience.race(own).catch(() => undefined);
-    patience.dispose();
+    const done = await timeout.race(own).catch(() => undefined);
+    timeout.dispose();
     if (done !== undefined) return await accept(done.index, done.value);
     // The query may just be long, so the own member stays in the race.
     const race = new Scope(clock, signal);

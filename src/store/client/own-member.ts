@@ -52,7 +52,7 @@ export class OwnMember implements MirrorLink {
   readonly board: Board;
   readonly #clock: Clock;
   readonly #port: Port<readonly OwnRequest[], OwnAnswers>;
-  readonly #patienceMs: number;
+  readonly #timeoutMs: number;
   readonly #bounds: StoreBounds;
   readonly #timer: DeadlineTimer;
   /** The requests for which a call waits, oldest first. */
@@ -70,19 +70,19 @@ export class OwnMember implements MirrorLink {
   #former = new Map<string, Found>();
   #recentLength = 0;
 
-  /** `patienceMs` is the maximum time that a call waits for the member, which may be catching up or disconnected. */
+  /** `timeoutMs` is the maximum time that a call waits for the member, which may be catching up or disconnected. */
   constructor(
     clock: Clock,
     board: Board,
     port: Port<readonly OwnRequest[], OwnAnswers>,
-    patienceMs: number,
+    timeoutMs: number,
     bounds: StoreBounds,
   ) {
     this.#bounds = bounds;
     this.board = board;
     this.#clock = clock;
     this.#port = port;
-    this.#patienceMs = patienceMs;
+    this.#timeoutMs = timeoutMs;
     this.#timer = new DeadlineTimer(clock, () => this.#onTimer());
     port.on("message", (message) => this.#onAnswers(message));
   }
@@ -155,7 +155,7 @@ export class OwnMember implements MirrorLink {
   ): Promise<Found | undefined> | undefined {
     const at = this.#clock.now();
     // The call must have time left for another way.
-    if (at + 2 * this.#patienceMs > callDeadline || !this.#isAvailable) return undefined;
+    if (at + 2 * this.#timeoutMs > callDeadline || !this.#isAvailable) return undefined;
     return new Promise((resolve) => {
       const ignore = signal && onAbort(signal, () => resolve(undefined));
       this.#send(key, consistency, at, (value) => {
@@ -197,7 +197,7 @@ export class OwnMember implements MirrorLink {
   ): void {
     const id = (this.#lastId += 1);
     this.#unanswered += 1;
-    this.#timer.setFor(at + this.#patienceMs);
+    this.#timer.setFor(at + this.#timeoutMs);
     this.#asked.set(id, { at, resolve });
     this.#post([id, subject, consistency]);
   }
@@ -228,7 +228,7 @@ export class OwnMember implements MirrorLink {
   #onTimer(): void {
     const [oldest] = this.#asked.values();
     if (oldest === undefined) return;
-    const deadline = oldest.at + this.#patienceMs;
+    const deadline = oldest.at + this.#timeoutMs;
     if (this.#clock.now() < deadline) this.#timer.setFor(deadline);
     else this.#giveUp();
   }

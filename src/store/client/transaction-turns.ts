@@ -8,7 +8,12 @@ import { Scope } from "../../raft/util/scope.ts";
 import type { RawRow } from "./keys.ts";
 import type { GetResult } from "./calls.ts";
 import { loopOf } from "./event-loop.ts";
-import { PATIENCE, SHED, Shedder, type Patience } from "../../raft/util/load-shedding.ts";
+import {
+  QUEUE_TIMEOUT_PART,
+  SHED,
+  Shedder,
+  type QueueTimeout,
+} from "../../raft/util/load-shedding.ts";
 
 /** Maximum duration of a turn in milliseconds. A function can be slow, or wait for another transaction that is behind it in the line. */
 const MAX_TURN_MS = 1000;
@@ -24,9 +29,9 @@ export interface Seen {
 }
 
 /** The place of a transaction in the line for a key. */
-export interface Place extends Patience {
+export interface Place extends QueueTimeout {
   since: number;
-  patienceMs: number;
+  queueTimeoutMs: number;
   /** When too little of a time limit is left that also counts blocked time. */
   readonly latest: number;
   readonly key: string;
@@ -70,9 +75,9 @@ export class Turns {
   /** Adds a place at the end of a line. Its wait also ends with `signal`, and after `timeoutMs`. `isStrict` says that the limit counts blocked time, too. The caller must call `leave`. */
   join(key: string, signal: AbortSignal | undefined, timeoutMs: number, isStrict = false): Place {
     const wait = new Scope(this.#clock, signal).endAfter(timeoutMs);
-    const [since, patienceMs] = [this.#now(), PATIENCE * timeoutMs];
+    const [since, queueTimeoutMs] = [this.#now(), QUEUE_TIMEOUT_PART * timeoutMs];
     const latest = isStrict ? this.#clock.now() + 0.9 * timeoutMs : Infinity;
-    const place = { key, wait, latest, since, patienceMs, seen: undefined, isShed: false };
+    const place = { key, wait, latest, since, queueTimeoutMs, seen: undefined, isShed: false };
     const line = this.#lines.get(key) ?? new Set();
     this.#lines.set(key, line.add(place));
     if (line.size === 1) this.#begin(place, undefined);
@@ -115,7 +120,7 @@ export class Turns {
       for (const each of this.#lines.get(place.key) ?? []) {
         const stillMs = Math.min(MAX_TURN_MS, this.#now() - each.since);
         each.since += stillMs;
-        each.patienceMs -= PATIENCE * stillMs;
+        each.queueTimeoutMs -= QUEUE_TIMEOUT_PART * stillMs;
       }
       this.leave(place);
     });

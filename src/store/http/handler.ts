@@ -10,7 +10,7 @@ import { traceOf, withTrace } from "../client/traces.ts";
 import { encodeAsApplication } from "../member/command-roles.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
-import { PATIENCE, SHED } from "../../raft/util/load-shedding.ts";
+import { QUEUE_TIMEOUT_PART, SHED } from "../../raft/util/load-shedding.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { handlerOf, type Exchange } from "../../raft/util/exchange.ts";
 import { hasOwnHost, matcherOf, readBody } from "../util/web.ts";
@@ -261,7 +261,7 @@ export class Front {
   readonly #inTurn: Context["inTurn"] = (read) => {
     const before = this.#turns.length === MAX_STATES ? this.#turns.shift() : undefined;
     // A read that begins just before the end of its poll would be wasted.
-    const latest = this.#clock.now() + PATIENCE * POLL_MS;
+    const latest = this.#clock.now() + QUEUE_TIMEOUT_PART * POLL_MS;
     const turn = Promise.resolve(before).then(() =>
       this.#clock.now() > latest ? Promise.reject(SHED) : read(),
     );

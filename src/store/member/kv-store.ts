@@ -185,7 +185,7 @@ function serverOf(
     errorIn,
     rewriters: [indexes.rewriter(host, rewriters), ...rewriters],
     overheadOf: overheadOfQuery,
-    parseQuery(value, reader, patience): StoreQuery {
+    parseQuery(value, reader, timeout): StoreQuery {
       const query = unpackQuery(value);
       const needsLeader = query.type === "worker" || query.type === "broadcasts";
       if (needsLeader && !host.isLeader) throw notLeading(host);
@@ -193,7 +193,7 @@ function serverOf(
       if (query.type === "call-counts")
         return { type: "aside", answer: () => ({ ...query, counts: counts.all }) };
       if (query.type !== "call") return query;
-      return queryFor(runner, queries, counts, { target: query, reader, patience });
+      return queryFor(runner, queries, counts, { target: query, reader, timeout });
     },
   };
 }

@@ -344,10 +344,10 @@ class Coordinator {
       .discard(begun, { timeoutMs: MIN_STEP_MS })
       .catch((error: unknown) => this.#report(begun.id, undefined, "delete the record", error));
     // A source that was interrupted may still report that it has committed.
-    const patience = new Scope(this.#shared.leases.settings.clock).endAfter(MIN_STEP_MS);
-    const answered = Promise.race([Promise.all(this.#answers), patience.ended()]);
+    const timeout = new Scope(this.#shared.leases.settings.clock).endAfter(MIN_STEP_MS);
+    const answered = Promise.race([Promise.all(this.#answers), timeout.ended()]);
     await Promise.all([discarding, answered, this.#endSources("abort", begun.id, MIN_STEP_MS)]);
-    patience.dispose();
+    timeout.dispose();
     for (const name of this.#working)
       this.#noteDoubt(name, `it has not answered after its signal (${cause.message})`, cause);
   }

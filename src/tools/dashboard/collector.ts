@@ -15,7 +15,7 @@ import { CAN_PAUSE } from "../../raft/util/platform.ts";
 const INTERVAL_MS = 500;
 
 /** Maximum time to wait for the members before the state is published. A member that answers later is in the next state. */
-const PATIENCE_MS = 100;
+const TIMEOUT_MS = 100;
 
 /** Interval at which locks and transactions are read. */
 const STORE_INTERVAL_MS = 2000;
@@ -80,7 +80,7 @@ export class Collector {
     const answers = Promise.all(this.#probes.map((probe) => probe.ask()));
     await Promise.race([
       answers,
-      new Promise<void>((resolve) => void clock.setTimer(PATIENCE_MS, resolve)),
+      new Promise<void>((resolve) => void clock.setTimer(TIMEOUT_MS, resolve)),
     ]);
     if (this.#isClosed) return;
     this.#publish();

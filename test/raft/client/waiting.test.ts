@@ -80,14 +80,14 @@ function deafTo(frozen: ReadonlySet<string>, link: ClientLink): ClientLink {
 }
 
 const letter = (user: string, text: string): Uint8Array => jsonCommand("send", [user, text]);
-const PATIENT = { timeoutMs: 600_000 };
+const LONG_TIMEOUT = { timeoutMs: 600_000 };
 
 describe("a query of any state machine can wait", () => {
   test("the query is repeated only when its subject is notified, and writes go on meanwhile @slow", async () => {
     const { cluster, clock, leader, connect, counts } = await mailboxes();
     const client = connect(leader.id);
 
-    const read = watch(client.read("ann", PATIENT));
+    const read = watch(client.read("ann", LONG_TIMEOUT));
     await clock.advance(60_000);
     await clock.settle(client.propose(letter("bob", "other")));
     const { index } = await clock.settle(client.propose(letter("ann", "hello")));
@@ -163,7 +163,7 @@ describe("a query of any state machine can wait", () => {
     const { cluster, clock, wire, leader, connect } = await mailboxes();
     const id = cluster.followersOf(leader)[0]?.id ?? "";
     const client = connect(id);
-    const read = watch(client.read("ann", { ...PATIENT, consistency: "local" }));
+    const read = watch(client.read("ann", { ...LONG_TIMEOUT, consistency: "local" }));
     await clock.advance(100);
 
     wire.fate = (_, __, to) => (to === id ? [] : [0]);
@@ -181,7 +181,7 @@ describe("a query of any state machine can wait", () => {
     const { cluster, clock, wire, leader, connect, waitingFor } = await mailboxes();
     const id = cluster.followersOf(leader)[0]?.id ?? "";
     const client = connect(id);
-    const read = watch(client.read("remote", { ...PATIENT, consistency: "local" }));
+    const read = watch(client.read("remote", { ...LONG_TIMEOUT, consistency: "local" }));
     await clock.advance(100);
 
     wire.fate = (_, __, to) => (to === id ? [] : [0]);
@@ -199,7 +199,7 @@ describe("a query of any state machine can wait", () => {
     const { cluster, clock, wire, leader, connect } = await mailboxes();
     const id = cluster.followersOf(leader)[0]?.id ?? "";
     const client = connect(id);
-    const read = watch(client.read("ann", PATIENT));
+    const read = watch(client.read("ann", LONG_TIMEOUT));
     await clock.advance(100);
 
     wire.fate = (_, from, to) => (from === id || to === id ? [] : [0]);
@@ -218,7 +218,7 @@ describe("a query of any state machine can wait", () => {
     const { cluster, clock, wire, leader, connect } = await mailboxes();
     const id = cluster.followersOf(leader)[0]?.id ?? "";
     const client = connect(id);
-    const read = watch(client.read("ann", PATIENT));
+    const read = watch(client.read("ann", LONG_TIMEOUT));
     await clock.advance(100);
 
     wire.fate = ({ type }, _, to) => (to === id && type === "AppendEntries" ? [] : [0]);

@@ -226,7 +226,7 @@ describe("rule 111: a follower keeps its promise if it is told that its leader i
 });
 
 /** Lets time pass without a message, until the server gives up on its leader. Returns the time since the last message. */
-function patienceOf(a: Server): number {
+function silenceTimeoutOf(a: Server): number {
   while (a.state.leader !== undefined) a.timeOut();
   return a.now - a.state.leaderContact;
 }
@@ -241,22 +241,22 @@ describe("rule 120: followers start a fast failover if their leader is silent", 
   });
 
   test("a longer election timeout makes them wait longer", () => {
-    expect(patienceOf(following({ options: { electionTimeoutMs: 1000 } }))).toBe(300);
+    expect(silenceTimeoutOf(following({ options: { electionTimeoutMs: 1000 } }))).toBe(300);
   });
 
   test.each([{ preVote: false }, { checkQuorum: false }])("with %j they do not", (options) => {
-    expect(patienceOf(following({ options }))).toBeGreaterThanOrEqual(ELECTION_MS);
+    expect(silenceTimeoutOf(following({ options }))).toBeGreaterThanOrEqual(ELECTION_MS);
   });
 
   test("a part of a long message ends the silence", () => {
     const a = following().advance(25).step({ type: "receiving", from: "c" });
-    expect(patienceOf(a)).toBeGreaterThanOrEqual(25 + 3 * HEARTBEAT_MS);
+    expect(silenceTimeoutOf(a)).toBeGreaterThanOrEqual(25 + 3 * HEARTBEAT_MS);
   });
 
   test("a follower that has paused itself waits for one more heartbeat", () => {
     const a = following();
     a.now += 60;
-    expect(patienceOf(a)).toBe(60 + HEARTBEAT_MS);
+    expect(silenceTimeoutOf(a)).toBe(60 + HEARTBEAT_MS);
   });
 
   test("a follower keeps its promise", () => {
@@ -266,17 +266,17 @@ describe("rule 120: followers start a fast failover if their leader is silent", 
 
 describe("rule 121: followers learn how long a leader pauses", () => {
   test.each([25, 45])("after a pause of %d ms they wait twice as long", (ms) => {
-    expect(patienceOf(following().advance(ms).receive(heartbeat))).toBeCloseTo(2 * ms, 1);
+    expect(silenceTimeoutOf(following().advance(ms).receive(heartbeat))).toBeCloseTo(2 * ms, 1);
   });
 
   test("after a long pause they wait for their election timeout", () => {
     const a = following().advance(60).receive(heartbeat);
-    expect(a.state.electionDeadline - a.now).toBe(patienceOf(a));
+    expect(a.state.electionDeadline - a.now).toBe(silenceTimeoutOf(a));
   });
 
   test("the pause of a leader that was replaced counts for its successor", () => {
     const a = following().advance(40).receive(from("b", 4).heartbeat());
-    expect(patienceOf(a.advance(5).receive(heartbeat))).toBeCloseTo(2 * 45, 1);
+    expect(silenceTimeoutOf(a.advance(5).receive(heartbeat))).toBeCloseTo(2 * 45, 1);
   });
 
   test("a leader counts its own pause", () => {
@@ -288,7 +288,7 @@ describe("rule 121: followers learn how long a leader pauses", () => {
   test("a pause counts half after two minutes", () => {
     const a = following().advance(40).receive(heartbeat);
     a.now += 120_000;
-    expect(patienceOf(a.receive(heartbeat))).toBeCloseTo(40, 1);
+    expect(silenceTimeoutOf(a.receive(heartbeat))).toBeCloseTo(40, 1);
   });
 
   test.each<readonly [string, (a: Server) => Server]>([
@@ -296,19 +296,19 @@ describe("rule 121: followers learn how long a leader pauses", () => {
     ["a restart of a silent leader", (a) => tell(a.advance(45), "c")],
     ["an outage", (a) => a.advance(2 * ELECTION_MS)],
   ])("%s does not count", (_, interrupt) => {
-    expect(patienceOf(interrupt(following()).receive(heartbeat))).toBe(3 * HEARTBEAT_MS);
+    expect(silenceTimeoutOf(interrupt(following()).receive(heartbeat))).toBe(3 * HEARTBEAT_MS);
   });
 });
 
-describe("rule 122: leaderGraceMs makes followers patient", () => {
+describe("rule 122: leaderGraceMs makes followers wait longer", () => {
   test.each([10, 60, ELECTION_MS])("a leader that is gone has %d ms", (leaderGraceMs) => {
     const a = tell(following({ options: { leaderGraceMs } }).advance(5), "c");
     expect(grants(a)).toEqual([false, false]);
-    expect(patienceOf(a)).toBe(leaderGraceMs);
+    expect(silenceTimeoutOf(a)).toBe(leaderGraceMs);
   });
 
   test("a silent leader has this time, too", () => {
-    expect(patienceOf(following({ options: { leaderGraceMs: 60 } }))).toBe(60);
+    expect(silenceTimeoutOf(following({ options: { leaderGraceMs: 60 } }))).toBe(60);
   });
 
   test("a leader that returns in time stays", () => {

@@ -8,7 +8,7 @@ import { URGENT } from "../../../src/raft/protocol/requests.ts";
 import { CommandLoad, CommandQueue } from "../../../src/raft/server/command-queue.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
-import { PATIENCE } from "../../../src/raft/util/load-shedding.ts";
+import { QUEUE_TIMEOUT_PART } from "../../../src/raft/util/load-shedding.ts";
 import { Scans } from "../../../src/store/member/scans.ts";
 import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
@@ -239,7 +239,7 @@ test("store rule 323: small commands that pass large ones cannot fill the log, a
     return Promise.all(commands.map((command) => clientOf(client).propose(command)));
   });
 
-  expect(most * COST_MS).toBeLessThan(PATIENCE * TIMEOUT_MS);
+  expect(most * COST_MS).toBeLessThan(QUEUE_TIMEOUT_PART * TIMEOUT_MS);
 });
 
 test("store rule 321: the window of the log grows again if each command is slow because of the disk", () => {
@@ -267,8 +267,8 @@ test("store rule 321: urgent commands do not keep the window of the log small if
   });
 
   for (let round = 0; round < 200; round += 1) {
-    for (const patienceMs of [URGENT, TIMEOUT_MS])
-      queue.add(Uint8Array.of(1), (lastId += 1), { since: clock.now(), patienceMs });
+    for (const queueTimeoutMs of [URGENT, TIMEOUT_MS])
+      queue.add(Uint8Array.of(1), (lastId += 1), { since: clock.now(), queueTimeoutMs });
     await clock.advance(50);
   }
 
@@ -276,9 +276,12 @@ test("store rule 321: urgent commands do not keep the window of the log small if
 });
 
 /** Queues commands with these sizes in KiB, one list for each connection. Returns the sizes of those that start when the full log gets empty. */
-async function startedTogether(lists: readonly number[][], patienceMs: number): Promise<number[]> {
+async function startedTogether(
+  lists: readonly number[][],
+  queueTimeoutMs: number,
+): Promise<number[]> {
   const [clock, load, started] = [new ManualClock(), new CommandLoad(BOUNDS), [] as number[]];
-  const patience = { since: clock.now(), patienceMs, sender: { refusedAt: -Infinity } };
+  const timeout = { since: clock.now(), queueTimeoutMs, sender: { refusedAt: -Infinity } };
   const connect = (): CommandQueue => {
     const queue: CommandQueue = new CommandQueue(load, clock, BOUNDS, {
       run({ length }, id) {
@@ -293,7 +296,7 @@ async function startedTogether(lists: readonly number[][], patienceMs: number): 
   filler.onLogged(0, 10_000);
   for (const sizes of lists) {
     const queue = connect();
-    for (const [id, size] of sizes.entries()) queue.add(new Uint8Array(1024 * size), id, patience);
+    for (const [id, size] of sizes.entries()) queue.add(new Uint8Array(1024 * size), id, timeout);
   }
   filler.onEnd(0, false);
   await clock.advance(1);
@@ -307,14 +310,14 @@ test("store rule 323: a client whose commands have different sizes gets further 
 });
 
 test.each([TIMEOUT_MS, Infinity])(
-  "store rule 323: small commands with a patience of %d ms share a turn",
-  async (patienceMs) => {
+  "store rule 323: small commands with a queue timeout of %d ms share a turn",
+  async (queueTimeoutMs) => {
     const lists = [
       [1, 1, 1],
       [64, 64, 64],
     ];
 
-    expect(await startedTogether(lists, patienceMs)).toEqual(lists.flat());
+    expect(await startedTogether(lists, queueTimeoutMs)).toEqual(lists.flat());
   },
 );
 

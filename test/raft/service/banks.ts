@@ -5,18 +5,18 @@ import { once } from "node:events";
 import { expect, onTestFinished } from "vitest";
 import type { NodeStatus } from "../../../src/raft/index.ts";
 import { threeMembers } from "../../store/embed/members.ts";
-import { PATIENCE_MS, quorate } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, quorate } from "../../tools/cli/support.ts";
 
 type Code =
   "right" | "late helper" | "refusing" | "canary" | "higher fee" | "upgrade" | "bad upgrade";
 type Answer = { number: number; value?: unknown; error?: { code: string; message: string } };
 
-export const SOON = { timeout: PATIENCE_MS };
+export const SOON = { timeout: LONG_TIMEOUT_MS };
 
 export type Bank = Awaited<ReturnType<typeof startBank>>;
 
 export async function startBank(code: Code, options: object, env: NodeJS.ProcessEnv = {}) {
-  const args = [code, JSON.stringify({ timeoutMs: PATIENCE_MS, ...options })];
+  const args = [code, JSON.stringify({ timeoutMs: LONG_TIMEOUT_MS, ...options })];
   const child = fork(new URL("bank-member.mjs", import.meta.url), args, {
     execArgv: [],
     env: { ...process.env, ...env },

@@ -8,12 +8,12 @@ import { MemoryDisk, memoryStorage, replicate } from "../../../src/raft/index.ts
 import type { ReplicateOptions } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { Lines, threeMembers } from "../../store/embed/members.ts";
-import { PATIENCE_MS, PROGRAM } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, PROGRAM } from "../../tools/cli/support.ts";
 
 async function start(options: ReplicateOptions, round = Math.floor) {
   const member = await replicate({
     logger: silentLogger,
-    timeoutMs: PATIENCE_MS,
+    timeoutMs: LONG_TIMEOUT_MS,
     ...options,
     name: "savings",
     initial: { total: 0 },
@@ -68,7 +68,7 @@ test("a member that differs is not ready after a restart, until quorate repair h
   let isReady = false;
   const ready = again.ready().then(() => (isReady = true));
   await expect
-    .poll(() => again.node.status().waitingFor, { timeout: PATIENCE_MS })
+    .poll(() => again.node.status().waitingFor, { timeout: LONG_TIMEOUT_MS })
     .toContain("quorate repair n3");
   expect(isReady).toBe(false);
 

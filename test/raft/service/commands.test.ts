@@ -21,7 +21,7 @@ import {
 import type { ClientLink } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { threeMembers } from "../../store/embed/members.ts";
-import { PATIENCE_MS } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 import { membersOf } from "./members.ts";
 
 type Log = { inputs: unknown[] };
@@ -211,7 +211,7 @@ test("remote clients send raw inputs, and only members send parsed ones @slow", 
     },
   });
   const [{ optionsOf, addressOf }, secret] = [await threeMembers(), createSecret()];
-  const options = { secret, logger: silentLogger, timeoutMs: PATIENCE_MS };
+  const options = { secret, logger: silentLogger, timeoutMs: LONG_TIMEOUT_MS };
   const members = await Promise.all(
     [1, 2, 3].map((n) => replicate({ ...till, ...optionsOf(n), ...options })),
   );
@@ -236,7 +236,7 @@ test("remote clients send raw inputs, and only members send parsed ones @slow", 
   let total = 0;
 
   for (const link of links) {
-    const place = { endpoints: [follower], stateMachine: "till", timeoutMs: PATIENCE_MS };
+    const place = { endpoints: [follower], stateMachine: "till", timeoutMs: LONG_TIMEOUT_MS };
     await using client = RaftClient.connect<typeof till>({ ...place, link });
     const sell = (count: number) => client.propose(jsonCommand("sell", { euros: "2", count }));
     const send = (text: string) => client.propose(Buffer.from(text) as never);

@@ -7,7 +7,7 @@ import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
 import { transformSync } from "esbuild";
 import { expect, onTestFinished, test } from "vitest";
-import { PATIENCE_MS, PROGRAM, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, PROGRAM, temporaryFolder } from "../../tools/cli/support.ts";
 
 /** Returns a function that runs Node in a new project. */
 async function project() {
@@ -16,7 +16,7 @@ async function project() {
   symlinkSync(resolve("."), join(cwd, "node_modules/quorate"), "junction");
   symlinkSync(resolve("node_modules/level"), join(cwd, "node_modules/level"), "junction");
   async function node(...args: string[]) {
-    const child = spawn(process.execPath, args, { cwd, timeout: PATIENCE_MS });
+    const child = spawn(process.execPath, args, { cwd, timeout: LONG_TIMEOUT_MS });
     onTestFinished(() => void child.kill("SIGKILL"));
     const ended = { code: -1, output: "", log: "" };
     child.stdout.on("data", (text) => (ended.output += String(text)));

@@ -12,16 +12,16 @@ import type { Replicated } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { Metrics } from "../../../src/store/metrics/index.ts";
 import { Lines, threeMembers } from "../../store/embed/members.ts";
-import { occupy, PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { occupy, LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 
 type Till = { euros: number };
 const sell = (state: Till, euros: number) => (state.euros += euros);
 const v1 = { name: "till", initial: { euros: 0 }, commands: { sell, reset: () => undefined } };
 const v2 = { ...v1, version: 2, previous: v1 };
-const PATIENT = { timeout: PATIENCE_MS };
+const LONG_TIMEOUT = { timeout: LONG_TIMEOUT_MS };
 
 async function start(definition: object, options: object) {
-  const all = { logger: silentLogger, timeoutMs: PATIENCE_MS, ...definition, ...options };
+  const all = { logger: silentLogger, timeoutMs: LONG_TIMEOUT_MS, ...definition, ...options };
   const till = await replicate(all as object as typeof v1);
   till.on("error", () => undefined);
   onTestFinished(() => till.close({ timeoutMs: 1 }));
@@ -180,7 +180,7 @@ test("a member can be rolled back if its upgrade has succeeded, but that of the 
   const logger = new Lines();
   const lucky = await start(v2, { ...optionsOf(3), logger, electionTimeoutMs: 5000 });
   await logger.shows(/version 2 is active/);
-  await expect.poll(() => lucky.version(), PATIENT).toBe(1);
+  await expect.poll(() => lucky.version(), LONG_TIMEOUT).toBe(1);
   await lucky.close();
 
   const rolledBack = await start(v1, optionsOf(3));
@@ -214,14 +214,18 @@ test("quorate status exits with 1 while a switch waits for a dead member, and wi
   const endpoints = ["--endpoints", `${addressOf(1)},${addressOf(2)}`];
   const status = () => quorate("status", ...endpoints);
   const shows = (code: number, text: string) =>
-    expect.poll(status, PATIENT).toMatchObject({ code, stdout: expect.stringContaining(text) });
+    expect
+      .poll(status, LONG_TIMEOUT)
+      .toMatchObject({ code, stdout: expect.stringContaining(text) });
   await shows(0, "version 2 waits for n3 (older code");
 
   await all[2]?.close();
 
   await logger.shows(/version 2 waits for n3 \(no response: start or remove it\)/);
   await shows(1, "version 2 waits for n3 (no response");
-  await expect.poll(() => metrics.text(), PATIENT).toMatch(/^quorate_needs_operator\{.*\} 1$/m);
+  await expect
+    .poll(() => metrics.text(), LONG_TIMEOUT)
+    .toMatch(/^quorate_needs_operator\{.*\} 1$/m);
   expect((await quorate("members", "remove", "n3", ...endpoints)).code).toBe(0);
   for (const till of all.slice(0, 2)) await till.waitForVersion(2);
   expect((await status()).code).toBe(0);

@@ -9,11 +9,11 @@ import type { RaftNode, ReplicateOptions } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { Tally } from "../../sim/simulate/machines.ts";
 import { threeMembers } from "../../store/embed/members.ts";
-import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { watch } from "../node/support/outcome.ts";
 
 const LOCAL = { consistency: "local" } as const;
-const QUIET = { logger: silentLogger, timeoutMs: PATIENCE_MS };
+const QUIET = { logger: silentLogger, timeoutMs: LONG_TIMEOUT_MS };
 
 async function start(options: ReplicateOptions, initial = { total: 0 }) {
   const counter = await replicate({

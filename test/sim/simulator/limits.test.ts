@@ -56,11 +56,11 @@ const OTHERS = {
     jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT machine:LARGE_RESULT logging:REPETITIONS,LINES,SUBJECTS
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
-    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS command-queue:SMALL_PER_LARGE connection:PATIENCE repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
+    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS command-queue:SMALL_PER_LARGE connection:TIMEOUT_FACTOR repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
     healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS machine-calls:REPEATED_LENGTH
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES session:DOUBLINGS incoming:REQUESTS_OF_REPAIR successor:ATTEMPTS poison-jobs:SHARED_LOSSES text:SHORT
-    ticks:GROWTH outgoing:ATTEMPTS,PATIENCE,KEPT_SIZES views:KEPT_KEY_LENGTH write-and-sync:LAG`,
+    ticks:GROWTH outgoing:ATTEMPTS,TIMEOUT_FACTOR,KEPT_SIZES views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
     held-state:SMALL_VALUES in-process-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH

@@ -91,7 +91,7 @@ test("store rule 92: calls that end while no member accepts their batch are reje
 
   const late = client.put("a", 1, { timeoutMs: 100 });
   const aborted = client.put("b", 1, { signal: abort.signal });
-  const patient = client.put("c", 1);
+  const waiting = client.put("c", 1);
 
   expect(await failure(clock, late)).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "rejected" });
   abort.abort();
@@ -100,7 +100,7 @@ test("store rule 92: calls that end while no member accepts their batch are reje
     outcome: "rejected",
   });
   cluster.leader = "n2";
-  await outcome(clock, patient);
+  await outcome(clock, waiting);
   expect(await valuesOf(setup, "a", "b", "c")).toEqual([undefined, undefined, 1]);
 });
 
@@ -109,11 +109,11 @@ test("store rule 92: a call that times out while its batch is in flight has an u
   cluster.script.push("hold");
 
   const late = client.put("a", 1, { timeoutMs: 100 });
-  const patient = client.put("b", 1);
+  const waiting = client.put("b", 1);
 
   expect(await failure(clock, late)).toMatchObject({ code: "RAFT_TIMEOUT", outcome: "unknown" });
   cluster.release();
-  expect(await outcome(clock, patient)).toMatchObject({ status: "ok", index: 3 });
+  expect(await outcome(clock, waiting)).toMatchObject({ status: "ok", index: 3 });
 });
 
 test("store rule 92: if a member refuses a batch as too large, its calls are sent one by one", async () => {
@@ -184,13 +184,13 @@ test("store rule 93: the session keeps the result of a batch until its last call
   const { client, clock, cluster } = await connected();
   cluster.script.push("swallow");
   const late = client.put("a", 1, { timeoutMs: 100 });
-  const patient = client.put("b", 1);
+  const waiting = client.put("b", 1);
   await failure(clock, late);
 
   await outcome(clock, client.put("c", 1));
   cluster.cut("n1");
 
-  expect(await outcome(clock, patient)).toMatchObject({ status: "ok", index: 4 });
+  expect(await outcome(clock, waiting)).toMatchObject({ status: "ok", index: 4 });
 });
 
 test("a session has room for any number of batches, one after the other @slow", async () => {

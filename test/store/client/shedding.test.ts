@@ -129,14 +129,14 @@ test("store rule 320: three times too many transactions on one key keep the full
   expect((await clock.settle(db.get("n"))).value).toBe(succeeded);
 });
 
-test("store rule 321: a burst that takes half of timeoutMs is not refused, also next to impatient calls", async () => {
+test("store rule 321: a burst that takes half of timeoutMs is not refused, also next to calls with a short timeout", async () => {
   const { clock, db } = await start(1, { maxInFlight: 15 });
   const length = TIMEOUT_MS / 2 / COST_MS;
 
   const burst = Array.from({ length }, (_, at) => db.use(slow).mark(`k${at}`));
-  const impatient = db.use(slow, { timeoutMs: 1000 }).mark("impatient");
+  const hasty = db.use(slow, { timeoutMs: 1000 }).mark("hasty");
 
-  await expect(clock.settle(impatient)).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
+  await expect(clock.settle(hasty)).rejects.toMatchObject({ code: "RAFT_OVERLOADED" });
   expect(await clock.settle(Promise.all(burst))).toHaveLength(length);
 });
 

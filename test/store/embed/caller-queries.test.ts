@@ -13,7 +13,7 @@ import { LevelHost } from "../../../src/raft/tables/level-host.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
 import { runWithTimeLimit } from "../../../src/store/member/machines/time-limit.ts";
 import { ReadTimer } from "../../../src/store/member/views.ts";
-import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { block, greed, library, libraryIn, limiter, tenant } from "./books.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
 import { makeLeader } from "../../support/leadership.ts";
@@ -24,14 +24,14 @@ const IN_THREAD = { thread: true, machines: new URL("books.ts", import.meta.url)
 
 async function open(options: EmbedOptions = {}) {
   const data = options.data ?? (await temporaryFolder());
-  const db = await start({ machines: [library], timeoutMs: PATIENCE_MS, data, ...options });
+  const db = await start({ machines: [library], timeoutMs: LONG_TIMEOUT_MS, data, ...options });
   await db.ready();
   return db;
 }
 
 /** Repeats a query until it has run in the caller's thread. */
 async function inCaller<Answer extends { place: string }>(query: () => Promise<Answer>) {
-  for (const end = performance.now() + PATIENCE_MS; ;) {
+  for (const end = performance.now() + LONG_TIMEOUT_MS; ;) {
     const answer = await query();
     if (answer.place === "caller" || performance.now() > end) return answer;
   }
@@ -91,7 +91,7 @@ test("store rule 400: a query has the same answers and errors as on a member", a
   await inCaller(db.use(mine).total);
   const shown = (client: Client, kind: string) =>
     client
-      .use(mine, { timeoutMs: PATIENCE_MS })
+      .use(mine, { timeoutMs: LONG_TIMEOUT_MS })
       .odd(kind)
       .then(inspect, (error: Error) => inspect([error.message, Object.entries(error)]));
 
@@ -172,7 +172,7 @@ test("store rule 400: an error of a table does not end the service if the query 
 
 test("store rule 400: a query whose result the caller drops reads a limited amount, and logs no bug there", async () => {
   const logger = new Lines();
-  const db = await open({ logger, commandTimeoutMs: PATIENCE_MS });
+  const db = await open({ logger, commandTimeoutMs: LONG_TIMEOUT_MS });
   await db.put("library/books/bad", { shelf: "a" });
   await db.put("library/books/large", { shelf: "a", copies: 1, text: "x".repeat(500_000) });
   await inCaller(db.use(mine).total);
@@ -267,7 +267,7 @@ test.each([
 ])(
   "store rule 405: if a read takes %d ms, the caller waits for at most %d, until the disk is fast again",
   async (ms, most) => {
-    const options = { ...OFTEN, data: await temporaryFolder(), commandTimeoutMs: PATIENCE_MS };
+    const options = { ...OFTEN, data: await temporaryFolder(), commandTimeoutMs: LONG_TIMEOUT_MS };
     const first = await open(options);
     await first.use(mine).add(450);
     for (let n = 0; n < 30; n += 1) await first.put("other", n);
@@ -289,7 +289,7 @@ test.each([
 );
 
 test("store rule 405: queries return to a caller that has dropped its changes while the disk was slow", async () => {
-  const db = await open({ commandTimeoutMs: PATIENCE_MS });
+  const db = await open({ commandTimeoutMs: LONG_TIMEOUT_MS });
   const [queries, disk] = [db.use(mine), { ms: 0 }];
   slowDown(LevelHost, disk);
   await inCaller(queries.total);
@@ -312,7 +312,7 @@ test("store rule 405: queries return to a caller that has dropped its changes wh
 test("store rule 405: a read counts as slow if the time limit of its query interrupts it", () => {
   const timer = new ReadTimer(systemClock);
 
-  expect(() => runWithTimeLimit(() => timer.time(() => block(PATIENCE_MS)), 100)).toThrow(
+  expect(() => runWithTimeLimit(() => timer.time(() => block(LONG_TIMEOUT_MS)), 100)).toThrow(
     "timed out",
   );
 
@@ -320,7 +320,7 @@ test("store rule 405: a read counts as slow if the time limit of its query inter
 });
 
 test("store rule 405: queries stay away longer if the disk is slow again soon", async () => {
-  const db = await open({ commandTimeoutMs: PATIENCE_MS });
+  const db = await open({ commandTimeoutMs: LONG_TIMEOUT_MS });
   const [queries, disk] = [db.use(mine), { ms: 0 }];
   slowDown(LevelHost, disk);
   const timeAway = async (key: string): Promise<number> => {
@@ -402,7 +402,7 @@ test("store rule 401: a member replaces its files while its service sends querie
   await db?.use(mine).add(150);
   for (let round = 1; round <= 60; round += 1) await db?.use(mine).lend(round);
 
-  const back = await start({ ...optionsFor(3), ...IN_THREAD, timeoutMs: PATIENCE_MS });
+  const back = await start({ ...optionsFor(3), ...IN_THREAD, timeoutMs: LONG_TIMEOUT_MS });
   const stop = keepAsking(back);
   await back.ready();
 

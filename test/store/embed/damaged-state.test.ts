@@ -19,7 +19,7 @@ import { fileStorage, MemoryNetwork, RaftNode } from "../../../src/raft/index.ts
 import { LevelTableStore, levelTables } from "../../../src/raft/tables/level.ts";
 import type { TableChange } from "../../../src/raft/tables/records.ts";
 import { numberCodec } from "../../raft/tables/support.ts";
-import { PATIENCE_MS, Program, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, Program, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
@@ -48,7 +48,7 @@ async function damage(data: string, pattern: RegExp, ending?: string): Promise<v
 
 /** Leaves a stopped member whose state on the disk has the key `kept`. */
 async function fill(options: EmbedOptions): Promise<void> {
-  const db = await start({ timeoutMs: PATIENCE_MS, ...options });
+  const db = await start({ timeoutMs: LONG_TIMEOUT_MS, ...options });
   await db.put("kept", 1);
   for (let n = 0; n < 30; n += 1) await db.put("other", n);
   await db.ready();
@@ -114,15 +114,15 @@ test("quorate node goes on after a command has met damage, and gets the state of
   await damage(data, /keys\/kept$/);
   const node = new Program("node", "--id", "n1", "--data", data, "--peers", peers);
 
-  await (await others[0])?.increment("kept", 1, { timeoutMs: PATIENCE_MS });
+  await (await others[0])?.increment("kept", 1, { timeoutMs: LONG_TIMEOUT_MS });
 
   await node.shows(/state is damaged[^]*has replaced its state/);
-  const client = connect({ endpoints: [addressOf(1)], timeoutMs: PATIENCE_MS });
+  const client = connect({ endpoints: [addressOf(1)], timeoutMs: LONG_TIMEOUT_MS });
   onTestFinished(() => client.close());
   const members = [1, 2, 3].map(() => ({ result: "equal" }));
   await vi.waitFor(
     async () => expect(await client.verify()).toMatchObject({ members }),
-    PATIENCE_MS,
+    LONG_TIMEOUT_MS,
   );
   node.signal("SIGTERM");
   expect(await node.ended).toMatchObject({ code: 0 });
@@ -133,7 +133,7 @@ test("the advice for a damaged log brings the member back", async () => {
   const [{ data }, thread] = [optionsOf(1), nextThread()];
   const [db] = await Promise.all([1, 2, 3].map((n) => start({ ...optionsOf(n), thread: n === 1 })));
   assert(db !== undefined);
-  await db.put("kept", 1, { timeoutMs: PATIENCE_MS });
+  await db.put("kept", 1, { timeoutMs: LONG_TIMEOUT_MS });
   await db.ready();
   const failed = once(db.member, "error");
   await (await thread).terminate().then(() => writeFileSync(join(data, "guard"), "damaged"));
@@ -189,7 +189,7 @@ test("a member whose command fails because a damaged filter hides a record waits
     await Promise.race([halted, proposed.catch(() => undefined)]);
     const flushedIndex = () => node.state.snapshot.lastIncluded.index;
     if (command === "w")
-      await expect.poll(flushedIndex, { timeout: PATIENCE_MS }).toBe(node.state.lastApplied);
+      await expect.poll(flushedIndex, { timeout: LONG_TIMEOUT_MS }).toBe(node.state.lastApplied);
     const { waitingFor } = node.status();
     await node.stop();
     return waitingFor;
@@ -239,7 +239,7 @@ const putKey = (db: Embedded, id: string): Promise<unknown> => db.put(`key-${id}
 
 function startAll(members: readonly EmbedOptions[]): Promise<Embedded[]> {
   return Promise.all(
-    members.map((each) => start({ timeoutMs: PATIENCE_MS, ...SHORT_LOG, ...each })),
+    members.map((each) => start({ timeoutMs: LONG_TIMEOUT_MS, ...SHORT_LOG, ...each })),
   );
 }
 
@@ -279,7 +279,7 @@ async function rescue(text: string, ...folders: readonly string[]) {
   expect(saved).toMatchObject({ code: 0, stderr: "" });
   expect(contents()).toEqual(before);
   expect(await quorate("bootstrap", "--data", data, "--backup", file)).toMatchObject({ code: 0 });
-  return { stdout: saved.stdout, rescued: await start({ data, timeoutMs: PATIENCE_MS }) };
+  return { stdout: saved.stdout, rescued: await start({ data, timeoutMs: LONG_TIMEOUT_MS }) };
 }
 
 /** Returns the ids whose keys are missing or wrong. */
@@ -345,7 +345,7 @@ test("a command that reads a damaged row fails without effect, and the commands 
   const options = { data: await temporaryFolder(), machines: [bank] };
   await fillAll([options], (db, id) => db.use(bank).open(id));
   flipAt(options.data, "owner-1300", 1);
-  const accounts = (await start({ ...options, timeoutMs: PATIENCE_MS })).use(bank);
+  const accounts = (await start({ ...options, timeoutMs: LONG_TIMEOUT_MS })).use(bank);
 
   const calls = await Promise.allSettled(["1299", "1300", "1301"].map((id) => accounts.rename(id)));
 

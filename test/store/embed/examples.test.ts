@@ -5,7 +5,7 @@ import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createSecret } from "../../../src/index.ts";
-import { freePorts, PATIENCE_MS, quorate } from "../../tools/cli/support.ts";
+import { freePorts, LONG_TIMEOUT_MS, quorate } from "../../tools/cli/support.ts";
 import { ask, IDS, memberEnvironment, Project, ROOT } from "../../support/example.ts";
 import { FRAMEWORKS, guideText } from "../../support/guides.ts";
 
@@ -74,7 +74,10 @@ test("the first program runs unchanged as three processes, which agree on the ow
   const owners = await Promise.all(programs.map((program) => program.shows(OWNER)));
   expect(new Set(owners.flat()).size).toBe(1);
   const output = (): string => programs.map((program) => program.output).join("");
-  await vi.waitFor(() => expect(output()).toContain(`ticket for ${owners[0]?.[0]}`), PATIENCE_MS);
+  await vi.waitFor(
+    () => expect(output()).toContain(`ticket for ${owners[0]?.[0]}`),
+    LONG_TIMEOUT_MS,
+  );
   expect(await Promise.all(programs.map((program) => program.stop("SIGINT")))).toEqual([0, 0, 0]);
 });
 
@@ -120,7 +123,7 @@ test("three instances of the Fastify example share their seats, their lock and t
   expect(await ask(port, "/seats/A3", null)).toMatchObject({ status: 400 });
   await vi.waitFor(
     async () => expect(await ask(port + 1, "/seats/A2")).toMatchObject({ status: 404 }),
-    PATIENCE_MS,
+    LONG_TIMEOUT_MS,
   );
   expect(await ask(port + 2, "/seats/A1")).toMatchObject({ status: 200, body: { isPaid: true } });
   expect(await fetch(`http://127.0.0.1:${port}/readyz`)).toMatchObject({ status: 200 });
@@ -132,7 +135,11 @@ test("the Fastify example runs under node:cluster, and its workers answer their 
   const paying = 'console.log("paying"); await setTimeout(1_000,';
   project.edit("server.ts", "await setTimeout(200,", paying);
   // The member can move twice before the payment ends. On an overloaded machine, that takes longer than a call waits by default.
-  project.edit("server.ts", "embed({", `$& timeoutMs: ${PATIENCE_MS}, leaseTtlMs: ${PATIENCE_MS},`);
+  project.edit(
+    "server.ts",
+    "embed({",
+    `$& timeoutMs: ${LONG_TIMEOUT_MS}, leaseTtlMs: ${LONG_TIMEOUT_MS},`,
+  );
   const service = project.run("cluster.ts", { PORT: `${port}` });
   await service.listening(3);
 

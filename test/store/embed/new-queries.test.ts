@@ -45,12 +45,12 @@ const notes = defineMachine("notes", { queries: { hello: () => "hello" } });
 /** Starts a cluster in which only n3 has the new machines, and does not lead. */
 async function duringDeployment(version?: number) {
   const { optionsOf } = await threeMembers();
-  const patient = (n: number) => ({ ...optionsOf(n), timeoutMs: 60_000 });
+  const withLongTimeout = (n: number) => ({ ...optionsOf(n), timeoutMs: 60_000 });
   const shop = next(version);
-  const fresh = { ...patient(3), machines: [shop, notes], electionTimeoutMs: 3000 };
+  const fresh = { ...withLongTimeout(3), machines: [shop, notes], electionTimeoutMs: 3000 };
   const [before, , db] = await Promise.all([
-    start({ ...patient(1), machines: [old] }),
-    start({ ...patient(2), machines: [old] }),
+    start({ ...withLongTimeout(1), machines: [old] }),
+    start({ ...withLongTimeout(2), machines: [old] }),
     start(fresh),
   ]);
   await makeLeader(before, "n1");

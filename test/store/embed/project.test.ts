@@ -11,7 +11,7 @@ import { defineMachine, embed, table, type Embedded } from "../../../src/index.t
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { readNote } from "../../../src/raft/service/notes.ts";
 import { clientSettings, DEFAULT_ENDPOINTS } from "../../../src/tools/cli/arguments.ts";
-import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ROOT } from "../../support/example.ts";
 import { modulesIn } from "../../package/bundles.ts";
 import { run } from "./application.ts";
@@ -92,7 +92,7 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
       await db.get("key");
       await vi.waitFor(
         async () => expect((await db.listSchedules())[0]?.next).toBeDefined(),
-        PATIENCE_MS,
+        LONG_TIMEOUT_MS,
       );
     });
     const [{ data }, logger] = [optionsOf(1), new Lines()];
@@ -226,7 +226,7 @@ test("the commands find a running member through its folder, but not a killed on
   const data = await temporaryFolder();
   const db = await start({ data });
   await db.put("key", "found");
-  await vi.waitFor(() => expect(readNote(data)?.role).toBe("leader"), PATIENCE_MS);
+  await vi.waitFor(() => expect(readNote(data)?.role).toBe("leader"), LONG_TIMEOUT_MS);
   vi.stubEnv("QUORATE_DATA", data);
   onTestFinished(() => void vi.unstubAllEnvs());
 

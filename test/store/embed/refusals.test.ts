@@ -4,7 +4,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { connect, isRefusal } from "../../../src/index.ts";
 import { serveHttp } from "../../../src/store/http/index.ts";
-import { PATIENCE_MS } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 import { start, threeMembers } from "./members.ts";
 import { refusing } from "./refusing.ts";
 
@@ -15,10 +15,10 @@ test("store rule 173: a refusal has no effect, and reaches embedded, remote and 
     peers: { n1: addressOf(1) },
     thread: true,
     machines: new URL("refusing.ts", import.meta.url),
-    timeoutMs: PATIENCE_MS,
+    timeoutMs: LONG_TIMEOUT_MS,
   });
   await db.ready();
-  await using remote = connect({ endpoints: [addressOf(1)], timeoutMs: PATIENCE_MS });
+  await using remote = connect({ endpoints: [addressOf(1)], timeoutMs: LONG_TIMEOUT_MS });
   const server = await serveHttp(remote, { listen: "127.0.0.1:0" });
   onTestFinished(() => server.close());
 

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, table } from "../../../src/index.ts";
-import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { run } from "./application.ts";
 import { Lines, start } from "./members.ts";
 
@@ -130,7 +130,7 @@ describe("a reload (embedding rule 22)", () => {
 
     await Promise.all(old);
     for (let job = 0; job < 4; job += 1) await db.queue("mail").enqueue(job);
-    await vi.waitFor(() => expect(handled).toEqual(["v2", "v2", "v2", "v2"]), PATIENCE_MS);
+    await vi.waitFor(() => expect(handled).toEqual(["v2", "v2", "v2", "v2"]), LONG_TIMEOUT_MS);
   });
 
   test("a later call in production stops nothing, and warns about other machines and options", async () => {

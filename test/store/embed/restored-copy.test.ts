@@ -4,10 +4,10 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { start } from "./members.ts";
 
-const PATIENT = { timeout: PATIENCE_MS };
+const LONG_TIMEOUT = { timeout: LONG_TIMEOUT_MS };
 
 /** Saves a stopped cluster whose jobs are only in its log. */
 async function production() {
@@ -36,14 +36,14 @@ test("store rules 330 and 331: a paused copy starts no job and no schedule until
   await db.queue("new").enqueue(null);
   for (const name of ["charges", "held", "new"]) void db.queue(name).work(() => void ran.add(name));
   await db.put("period", 1, { ttlMs: 1500 });
-  await expect.poll(async () => (await db.get("period")).value, PATIENT).toBeUndefined();
+  await expect.poll(async () => (await db.get("period")).value, LONG_TIMEOUT).toBeUndefined();
   expect((await quorate("jobs", "resume", "charges", ...at)).stderr).toContain("still waits");
   expect([[...ran], await db.listSchedules()]).toEqual([[], schedules]);
 
   await quorate("jobs", "resume", "--restored", ...at);
 
-  await expect.poll(() => ran, PATIENT).toEqual(new Set(["charges", "new"]));
-  await expect.poll(() => db.listSchedules(), PATIENT).not.toEqual(schedules);
+  await expect.poll(() => ran, LONG_TIMEOUT).toEqual(new Set(["charges", "new"]));
+  await expect.poll(() => db.listSchedules(), LONG_TIMEOUT).not.toEqual(schedules);
   expect(await db.queue("held").status()).toMatchObject({ isPaused: true, waiting: 1 });
 });
 

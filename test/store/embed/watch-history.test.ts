@@ -5,7 +5,12 @@ import { expect, test } from "vitest";
 import { connect } from "../../../src/store/embed/connect.ts";
 import { embed } from "../../../src/store/embed/embed.ts";
 import type { Client } from "../../../src/store/client/client.ts";
-import { freePorts, PATIENCE_MS, startMember, temporaryFolder } from "../../tools/cli/support.ts";
+import {
+  freePorts,
+  LONG_TIMEOUT_MS,
+  startMember,
+  temporaryFolder,
+} from "../../tools/cli/support.ts";
 
 const MIB = 2 ** 20;
 const logger = { info() {}, warn() {}, error() {} };
@@ -19,7 +24,12 @@ async function lateEvent(client: Client): Promise<string | undefined> {
 }
 
 test("a watch that is 2 MiB behind gets the state with watchHistoryBytes of 1 MiB", async () => {
-  const options = { data: await temporaryFolder(), thread: false, logger, timeoutMs: PATIENCE_MS };
+  const options = {
+    data: await temporaryFolder(),
+    thread: false,
+    logger,
+    timeoutMs: LONG_TIMEOUT_MS,
+  };
   await using db = await embed({ ...options, watchHistoryBytes: MIB });
 
   expect(await lateEvent(db)).toBe("state");
@@ -29,7 +39,7 @@ test("a watch that is 2 MiB behind gets the state with --watch-history-mib 1", a
   const address = `127.0.0.1:${await freePorts()}`;
   const place = ["--id", "n1", "--peers", `n1=${address}`, "--data", await temporaryFolder()];
   startMember("node", ...place, "--watch-history-mib", "1");
-  await using client = connect({ endpoints: [address], timeoutMs: PATIENCE_MS });
+  await using client = connect({ endpoints: [address], timeoutMs: LONG_TIMEOUT_MS });
 
   expect(await lateEvent(client)).toBe("state");
 });

@@ -6,7 +6,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { httpHandler } from "../../../src/store/http/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { serve } from "../../system/acceptance/serve.ts";
-import { PATIENCE_MS } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../support/chromium.ts";
 
 /** A form sends `name=value`, so the body has an equals sign. */
@@ -50,7 +50,7 @@ test("a page cannot write with fetch, a beacon or a form, nor after its name was
   const run = async (script: string, url: string): Promise<number | undefined> => {
     const variables = `const [url, body] = ${JSON.stringify([url, BODY])};`;
     await page.evaluate(`{ ${variables} Promise.resolve(${script}).catch(() => {}); 0 }`);
-    await vi.waitUntil(() => statuses.length > 0, PATIENCE_MS);
+    await vi.waitUntil(() => statuses.length > 0, LONG_TIMEOUT_MS);
     return statuses.shift();
   };
 

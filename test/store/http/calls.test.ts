@@ -4,7 +4,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { workflow } from "../../../src/index.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { encodeCommand, STORE_NAME } from "../../../src/store/protocol/commands.ts";
-import { Members, PATIENCE, seats, start } from "./support.ts";
+import { Members, LONG_TIMEOUT, seats, start } from "./support.ts";
 
 const index = expect.any(Number) as number;
 
@@ -158,7 +158,7 @@ test("a lock is requested, awaited and released through different servers, in tu
   const attempt = { name: "l", lease, request: 1, wait: false };
   expect(await other.call("locks/acquire", attempt)).toEqual({ status: "taken" });
   const waiting = other.call("locks/acquire", request);
-  await vi.waitFor(async () => expect(await client.listLocks()).toHaveLength(2), PATIENCE);
+  await vi.waitFor(async () => expect(await client.listLocks()).toHaveLength(2), LONG_TIMEOUT);
   await held.release();
 
   expect((await waiting).token).toBeGreaterThan(token);
@@ -303,7 +303,7 @@ test("a workflow shows its steps, and gets a repeated signal once @slow", async 
   expect(await front.call("jobs/send", signal)).toEqual({ status: "ok" });
 
   await expect
-    .poll(() => front.call("jobs/get", job), PATIENCE)
+    .poll(() => front.call("jobs/get", job), LONG_TIMEOUT)
     .toMatchObject({
       job: {
         waitingFor: [{ kind: "receive", name: "paid" }],

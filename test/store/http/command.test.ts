@@ -26,7 +26,7 @@ import {
   temporaryFolder,
 } from "../../tools/cli/support.ts";
 import { certificate } from "../../raft/transport/fixtures.ts";
-import { Caller, PATIENCE, seats, statusOn } from "./support.ts";
+import { Caller, LONG_TIMEOUT, seats, statusOn } from "./support.ts";
 import { guideText } from "../../support/guides.ts";
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
@@ -101,7 +101,7 @@ test("the server answers polls on SIGTERM, finishes a request, ends no lease, an
   const unfinished = await front.begin("keys/put", "", body.length, "expect: 100-continue\r\n");
   await statusOn(unfinished);
   const poll = front.post("locks/acquire", { name: "l", lease, request: 2 });
-  await vi.waitFor(async () => expect(await client.listLocks()).toHaveLength(2), PATIENCE);
+  await vi.waitFor(async () => expect(await client.listLocks()).toHaveLength(2), LONG_TIMEOUT);
 
   program.signal("SIGTERM");
 

@@ -2,7 +2,7 @@
 
 import { expect, test, vi } from "vitest";
 import { collectGarbage } from "../../support/garbage.ts";
-import { Members, PATIENCE } from "./support.ts";
+import { Members, LONG_TIMEOUT } from "./support.ts";
 
 const MIB = 2 ** 20;
 const GET = '{"key":"k"}';
@@ -127,7 +127,7 @@ test("a large response counts toward the limit until it is read, cancelled, abor
   await cancelled.body?.cancel();
   caller.abort();
 
-  await vi.waitUntil(() => front.timers(60_000).length === 1, PATIENCE);
+  await vi.waitUntil(() => front.timers(60_000).length === 1, LONG_TIMEOUT);
   for (const fire of front.timers(60_000)) fire();
   await expect(reader?.closed).rejects.toThrow("not read in time");
 });

@@ -10,7 +10,7 @@ import { httpHandler, serveHttp } from "../../../src/store/http/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { connectionLimits } from "../../../src/raft/util/ports.ts";
 import { requestsParsedOf, manualSystemTimers, strangers } from "../../support/strangers.ts";
-import { Caller, Members, PATIENCE, start, statusOn } from "./support.ts";
+import { Caller, Members, LONG_TIMEOUT, start, statusOn } from "./support.ts";
 
 const TOKEN = "a-token-of-the-test";
 const MIB = 2 ** 20;
@@ -63,7 +63,7 @@ test("a closed connection ends its poll, but releases nothing (http rule 6)", as
     "locks/acquire",
     JSON.stringify({ name: "l", lease, request: 1 }),
   );
-  await vi.waitFor(async () => expect(await client.listLocks()).toHaveLength(2), PATIENCE);
+  await vi.waitFor(async () => expect(await client.listLocks()).toHaveLength(2), LONG_TIMEOUT);
   expect(front.timers()).toHaveLength(1);
 
   socket.destroy();
@@ -102,7 +102,7 @@ test("a renewal needs less than a second next to 1,000 polls and 100 slow connec
   void client.queue("flows").work(workflow((_, flow) => flow.receive("paid")));
   const { id } = await client.queue("flows").enqueue(1);
   await expect
-    .poll(() => front.post("jobs/get", { queue: "flows", id }), PATIENCE)
+    .poll(() => front.post("jobs/get", { queue: "flows", id }), LONG_TIMEOUT)
     .toMatchObject({ status: 429 });
   const answers = Promise.all(polls.map(statusOn));
   await client.queue("q").cancel("j");
@@ -212,7 +212,10 @@ test("unread answers count toward the limit of 64 MiB, and their connections clo
     http.once("connection", (socket: Socket) => (socket.write = () => false));
     await front.begin("keys/get", '{"key":"big"}');
     closings.push(once(await arrived, "close"));
-    await vi.waitUntil(() => front.timers(60_000).length === count, { ...PATIENCE, interval: 1 });
+    await vi.waitUntil(() => front.timers(60_000).length === count, {
+      ...LONG_TIMEOUT,
+      interval: 1,
+    });
   }
 
   expect(await statusOfLarge()).toBe(429);

@@ -48,7 +48,7 @@ export interface Answer {
   };
 }
 
-export const PATIENCE = { timeout: 20_000, interval: 10 };
+export const LONG_TIMEOUT = { timeout: 20_000, interval: 10 };
 
 const MEMBERS = ["n1", "n2", "n3"].map((id) => ({ id, address: `${id}:1` }));
 
@@ -225,7 +225,7 @@ export class Front extends Caller {
   }
 
   async untilPolls(count: number): Promise<void> {
-    await vi.waitUntil(() => this.timers().length === count, PATIENCE);
+    await vi.waitUntil(() => this.timers().length === count, LONG_TIMEOUT);
   }
 
   /** Waits for this number of polls, and lets their time pass. */

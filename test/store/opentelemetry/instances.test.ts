@@ -7,7 +7,7 @@ import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/index.ts";
-import { freePorts, PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { freePorts, LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 
 type Line = Readonly<
   Record<"traceId" | "spanId" | "instance" | "name", string> & { parent?: string }
@@ -44,7 +44,7 @@ test("one trace has the request, the command and each step, although an instance
   };
   const b = await startInstance({ instance: "b", file, address, data: join(folder, "data") });
   const a = await startInstance({ instance: "a", file, address });
-  const db = connect({ endpoints: address, timeoutMs: PATIENCE_MS });
+  const db = connect({ endpoints: address, timeoutMs: LONG_TIMEOUT_MS });
   onTestFinished(() => db.close());
 
   await a.get("/order", { traceparent: `00-${traceId}-${"b2".repeat(8)}-01` });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import { onTestFinished, vi } from "vitest";
-import { PATIENCE_MS } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 import { ask } from "../../support/example.ts";
 
 const BUYERS = 9;
@@ -41,7 +41,10 @@ export class Buyers {
   async progress(): Promise<void> {
     const reserved = (): number => this.#purchases.filter(({ result }) => result === 200).length;
     const goal = reserved() + 20;
-    await vi.waitFor(() => assert(reserved() >= goal, "the buyers get no seats"), 2 * PATIENCE_MS);
+    await vi.waitFor(
+      () => assert(reserved() >= goal, "the buyers get no seats"),
+      2 * LONG_TIMEOUT_MS,
+    );
   }
 
   /** Resolves when the requests that are in flight now have ended. */

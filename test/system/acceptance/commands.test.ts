@@ -9,7 +9,7 @@ import { endpointsFrom, freePorts, temporaryFolder } from "../../tools/cli/suppo
 
 vi.setConfig({ testTimeout: 600_000 });
 
-const PATIENCE = { timeout: 180_000, interval: 20 };
+const LONG_TIMEOUT = { timeout: 180_000, interval: 20 };
 const [CALLERS, KEYS] = [300, 200];
 
 /** The same as `counter-machine.mjs`, with types. A client does not run the functions. */
@@ -34,7 +34,7 @@ async function services() {
   };
   const killAll = () => Promise.all([...running.values()].map(kill));
   const startAll = () => Promise.all(IDS.map(start));
-  const db = connect({ endpoints: endpointsFrom(port), timeoutMs: PATIENCE.timeout });
+  const db = connect({ endpoints: endpointsFrom(port), timeoutMs: LONG_TIMEOUT.timeout });
   onTestFinished(async () => void (await Promise.all([db.close(), killAll()])));
   await startAll();
   return { db, running, killAll, startAll };
@@ -57,7 +57,7 @@ test("commands count exactly once under frozen leaders and a restart of all memb
     }
   }).map((caller) => caller.catch((error: unknown) => unexpected.push(error)));
   const progress = (target = answered + 10 * CALLERS) =>
-    expect.poll(() => answered >= target || unexpected.length > 0, PATIENCE).toBe(true);
+    expect.poll(() => answered >= target || unexpected.length > 0, LONG_TIMEOUT).toBe(true);
 
   for (let round = 0; round < 2; round += 1) {
     for (let freezes = 0; freezes < 3; freezes += 1) {

@@ -30,9 +30,9 @@ const ROUND_MS = isLong ? 10_000 : 0;
 /** Time that a paused process stays paused after another one has taken over. */
 const LATE_MS = 1000;
 /** Maximum duration of each step, also on a busy machine. */
-const PATIENCE_MS = 60_000;
+const LONG_TIMEOUT_MS = 60_000;
 /** Maximum time until another process continues. In a short run, other tests can keep the machine busy. */
-const TAKEOVER_MS = isLong ? TTL_MS + 2000 : PATIENCE_MS;
+const TAKEOVER_MS = isLong ? TTL_MS + 2000 : LONG_TIMEOUT_MS;
 
 /** The process is disturbed after a request with this method: it has run a job, or is about to write the counter. */
 const FAULTS = [
@@ -81,14 +81,14 @@ async function start(): Promise<World> {
 /** Disturbs a process that has a lock. Returns the time until another one had it, without the time in which no member led. */
 async function disturb(world: World, { file, after, type, killsLeader }: Fault): Promise<number> {
   const { applications, cluster, files } = world;
-  const { application, token } = await files[file].next(after, PATIENCE_MS);
+  const { application, token } = await files[file].next(after, LONG_TIMEOUT_MS);
   applications.signal(application, type === "killed" ? "SIGKILL" : "SIGSTOP");
   const replaced = killsLeader ? replaceLeader(cluster) : undefined;
 
   const begun = systemClock.now();
   let ledMs = 0;
   for (let last = begun; files[file].token <= token;) {
-    if (last - begun > PATIENCE_MS) throw new Error(`no other application uses the ${file}`);
+    if (last - begun > LONG_TIMEOUT_MS) throw new Error(`no other application uses the ${file}`);
     await delay(10);
     const now = systemClock.now();
     if (cluster.leadership !== undefined) ledMs += now - last;
@@ -107,15 +107,15 @@ async function disturb(world: World, { file, after, type, killsLeader }: Fault):
 
 /** Kills the leader of the cluster and starts it again when another member leads. */
 async function replaceLeader(cluster: LocalCluster): Promise<void> {
-  const { id, term } = await cluster.leaderAfter(0, PATIENCE_MS);
+  const { id, term } = await cluster.leaderAfter(0, LONG_TIMEOUT_MS);
   await cluster.member(id).kill();
-  await cluster.leaderAfter(term, PATIENCE_MS);
+  await cluster.leaderAfter(term, LONG_TIMEOUT_MS);
   await cluster.launch(id);
 }
 
 test(
   `a job and a counter survive processes that are killed or paused (seed ${seed})`,
-  { timeout: 5 * PATIENCE_MS + 2 * longMs },
+  { timeout: 5 * LONG_TIMEOUT_MS + 2 * longMs },
   async () => {
     const world = await start();
     const { applications, files } = world;
@@ -128,7 +128,7 @@ test(
       expect(applications.problems).toEqual([]);
       await round;
     }
-    await applications.stop(PATIENCE_MS);
+    await applications.stop(LONG_TIMEOUT_MS);
 
     const { jobs, counter } = files;
     const killed = done.filter(({ type }) => type === "killed").length;

@@ -11,7 +11,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { connect, defineMachine, table } from "../../../src/index.ts";
 import { MemberClient } from "../../../src/raft/client/index.ts";
 import type { Client } from "../../../src/store/client/client.ts";
-import { freePorts, PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { freePorts, LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, IDS, memberEnvironment, Project } from "../../support/example.ts";
 import type { Environment, Running } from "../../support/example.ts";
 import { Buyers } from "./buyers.ts";
@@ -72,7 +72,7 @@ class Service {
       const { body } = await ask(this.ports[0], "/inspect");
       assert(body["hasMember"], "no process runs the member");
       return Number(body["pid"]);
-    }, PATIENCE_MS);
+    }, LONG_TIMEOUT_MS);
   }
 
   /** Checks the answers that the buyers got, that each hold has one job, and that all members have the same keys. Returns the holds. */
@@ -85,7 +85,7 @@ class Service {
       const [first, ...others] = await Promise.all(clients.map(localKeys));
       assert.equal(first?.length, holds.length);
       assert.deepEqual(others, [first, first]);
-    }, PATIENCE_MS);
+    }, LONG_TIMEOUT_MS);
     return holds;
   }
 }
@@ -141,7 +141,7 @@ const CLUSTERS = [
 /** Makes the member at the first port the leader, because its loss hurts most. */
 async function leadFromFirst(service: Service): Promise<void> {
   const client = service.client(0);
-  await vi.waitFor(() => client.transferLeadership("n1"), PATIENCE_MS);
+  await vi.waitFor(() => client.transferLeadership("n1"), LONG_TIMEOUT_MS);
 }
 
 /** Installs pm2, and returns a function that runs its commands for the service. */
@@ -187,7 +187,7 @@ test("a voter with discover keeps its vote during pm2 reload, and hands it over 
     (await client.waitForLeader()).members
       .map(({ id, learner }) => id + (learner ? "?" : ""))
       .toSorted();
-  await expect.poll(roles, { timeout: PATIENCE_MS }).toEqual(["n1", "n2", "n3", "n4?"]);
+  await expect.poll(roles, { timeout: LONG_TIMEOUT_MS }).toEqual(["n1", "n2", "n3", "n4?"]);
   const buyers = new Buyers(service.ports.slice(0, 1));
 
   for (let reload = 0; reload < 2; reload += 1) {
@@ -264,7 +264,7 @@ test("a rolling deployment that changes a command leaves all members with the sa
     buyers.ports = service.ports;
     // A new and, while there is one, an old version lead in turn.
     for (const id of [IDS[at], "n3"]) {
-      await vi.waitFor(() => client.transferLeadership(id), PATIENCE_MS);
+      await vi.waitFor(() => client.transferLeadership(id), LONG_TIMEOUT_MS);
       await buyers.progress();
     }
   }

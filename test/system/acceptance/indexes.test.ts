@@ -20,7 +20,7 @@ import { makeLeader } from "../../support/leadership.ts";
 
 vi.setConfig({ testTimeout: 600_000 });
 
-const PATIENCE = { timeout: 180_000, interval: 100 };
+const LONG_TIMEOUT = { timeout: 180_000, interval: 100 };
 const CITIES = ["Bern", "Berne", "Lagos", "Lima"];
 
 type User = { email: string; city: string; since: number };
@@ -149,7 +149,7 @@ test(`indexes are built through nine kills, while rows are written, swapped and 
   over.abort();
   await Promise.all(writing);
   await users.put("last", userOf(fresh + 1), { ttlMs: 1000 });
-  await expect.poll(async () => (await users.get("last")).value, PATIENCE).toBeUndefined();
+  await expect.poll(async () => (await users.get("last")).value, LONG_TIMEOUT).toBeUndefined();
 
   expect(await audit(db)).toBeGreaterThan(ROWS / 2);
   expect(unexpected).toEqual([]);
@@ -188,11 +188,11 @@ test("a duplicate holds the new instance, a rollback rebuilds nothing, and an in
 
   const held = restart("n1", 2);
   await expect
-    .poll(async () => (await run("status")).stdout, PATIENCE)
+    .poll(async () => (await run("status")).stdout, LONG_TIMEOUT)
     .toContain('"7" and "twin" have the same email');
   await users.delete("twin");
   await held;
-  await expect.poll(() => statesIn(db), PATIENCE).toEqual(READY);
+  await expect.poll(() => statesIn(db), LONG_TIMEOUT).toEqual(READY);
 
   for (const release of [1, 2])
     for (const id of IDS) {
@@ -206,7 +206,10 @@ test("a duplicate holds the new instance, a rollback rebuilds nothing, and an in
   for (const id of IDS) await restart(id, 3);
   // It is only dropped after ten minutes. The simulator checks that.
   await expect
-    .poll(async () => (await db.listIndexes()).filter(({ isEnforced }) => !isEnforced), PATIENCE)
+    .poll(
+      async () => (await db.listIndexes()).filter(({ isEnforced }) => !isEnforced),
+      LONG_TIMEOUT,
+    )
     .toMatchObject([{ name: "byCity", state: "ready" }]);
   expect(await run("verify")).toMatchObject({ code: 0 });
 });

@@ -546,10 +546,10 @@ describe("indexes", () => {
   ] as const)
     attack(`the build, use and drop of eight indexes with ${kind}`, async (clients, member) => {
       const states = async () => (await clients.kv.listIndexes()).map(({ state }) => state);
-      const patiently = { timeout: TIMEOUT_MS, interval: 1000 };
+      const longTimeout = { timeout: TIMEOUT_MS, interval: 1000 };
       await inBulk(clients, count / 2, (n) => row(n, 0, rest), size);
       await member.start({ machines: INDEXED });
-      await expect.poll(states, patiently).toEqual(times(8, () => "ready"));
+      await expect.poll(states, longTimeout).toEqual(times(8, () => "ready"));
 
       const lease = { id: await clients.grant() };
       await inBulk(clients, count, (n) => ({ ...row(n, 1, rest), lease }), size);
@@ -558,13 +558,13 @@ describe("indexes", () => {
 
       await inBulk(clients, count / 2, (n) => row(n, 2, rest), size);
       await member.start();
-      await expect.poll(states, patiently).toEqual([]);
+      await expect.poll(states, longTimeout).toEqual([]);
     });
 });
 
 describe("workflows", () => {
   const text = JSON.parse(DATA) as string;
-  const patiently = { timeoutMs: TIMEOUT_MS };
+  const longTimeout = { timeoutMs: TIMEOUT_MS };
 
   /** Starts workflows, whose ids are their numbers. */
   async function begin(
@@ -585,7 +585,7 @@ describe("workflows", () => {
   attack("parents with 2,000 large results of children", async (clients) => {
     void clients.kv.queue(queue).work(() => text, { concurrency: 1000 });
     const flows = await begin(clients, 4, async (_, flow) => (await children(flow, 2000)).length);
-    for (const id of "0123") expect(await flows.result(id, patiently)).toBe(2000);
+    for (const id of "0123") expect(await flows.result(id, longTimeout)).toBe(2000);
   });
 
   attack("the cancellation of a parent with 8,000 large children", async (clients) => {
@@ -593,16 +593,16 @@ describe("workflows", () => {
     const status = () => clients.kv.queue(queue).status();
     await expect.poll(status, { timeout: TIMEOUT_MS / 2 }).toMatchObject({ waiting: 8000 });
     await flows.cancel("0");
-    await expect(flows.result("0", patiently)).rejects.toThrow("was undone");
+    await expect(flows.result("0", longTimeout)).rejects.toThrow("was undone");
   });
 
   attack("workflows that end together with full journals", async (clients) => {
     const flows = await begin(clients, 16, async (_, flow) => {
       for (let n = 0; n < 60; n += 1) await flow.step("fill", () => long(n, 250_000));
     });
-    await Promise.all(times(16, (n) => flows.result(`${n}`, patiently)));
+    await Promise.all(times(16, (n) => flows.result(`${n}`, longTimeout)));
     await Promise.all(times(16, (n) => flows.get(`${n}`)));
-    await flows.destroy(patiently);
+    await flows.destroy(longTimeout);
   });
 
   attack("workflows that restart together with 900 large signals", async (clients) => {
@@ -613,7 +613,7 @@ describe("workflows", () => {
     });
     await forEach(12 * 900, (n) => flows.send(`${n % 12}`, "unread", text, { id: long(n) }), 100);
     await Promise.all(times(12, (n) => flows.send(`${n}`, "go", 0)));
-    for (let n = 0; n < 12; n += 1) expect(await flows.result(`${n}`, patiently)).toBe(text);
+    for (let n = 0; n < 12; n += 1) expect(await flows.result(`${n}`, longTimeout)).toBe(text);
   });
 });
 

@@ -43,7 +43,7 @@ const NEWSLETTERS = isLong ? 1_000 : 50;
 /** Time for which the external services are down. */
 const OUTAGE_MS = isLong ? 10_000 : 1_000;
 /** Maximum duration of each step, also on a busy machine. */
-const PATIENCE_MS = isLong ? 240_000 : 60_000;
+const LONG_TIMEOUT_MS = isLong ? 240_000 : 60_000;
 
 interface Message {
   readonly order: number;
@@ -74,7 +74,7 @@ class OrderService {
     const cluster = await runningCluster(await temporaryFolder(), TIMING);
     onTestFinished(() => cluster.stop());
     const { endpoints } = cluster;
-    const client = Client.connect({ endpoints, timeoutMs: PATIENCE_MS });
+    const client = Client.connect({ endpoints, timeoutMs: LONG_TIMEOUT_MS });
     onTestFinished(() => client.close());
     for (const name of SERVICES) {
       const settings = { maxAttempts: MAX_ATTEMPTS, backoff: BACKOFF, maxRunning: MAX_RUNNING };
@@ -126,7 +126,7 @@ class OrderService {
 async function waitForJobs(service: OrderService): Promise<void> {
   await vi.waitFor(() => {
     expect(service.unfinished).toBe(0);
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
 }
 
 /** Orders arrive while workers are killed, and the invoice of one order kills each process that works on it. */
@@ -161,8 +161,8 @@ async function stopWorkers(service: OrderService): Promise<void> {
   await service.place();
   await vi.waitFor(() => {
     expect(services.callsFor("mail", interrupted)).not.toHaveLength(0);
-  }, PATIENCE_MS);
-  await workers.stop(PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
+  await workers.stop(LONG_TIMEOUT_MS);
 
   const blocking = service.orders + 1;
   services.plan("stock", blocking, "block");
@@ -172,7 +172,7 @@ async function stopWorkers(service: OrderService): Promise<void> {
   for (const worker of WORKERS) workers.start(worker);
   await vi.waitFor(() => {
     expect(services.calls.length).toBeGreaterThan(before);
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   await delay(OUTAGE_MS);
   services.isDown = false;
   await waitForJobs(service);
@@ -189,7 +189,7 @@ async function stopWorkers(service: OrderService): Promise<void> {
   const lost = { type: "lost", queue: "stock", id: blocked?.key, attempt: blocked?.attempt };
   await vi.waitFor(() => {
     expect(workers.messages).toContainEqual(expect.objectContaining(lost));
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   expect(callsDuringRamp(services.calls.slice(before))).toEqual([]);
 }
 
@@ -236,7 +236,7 @@ async function failTogether({ client }: OrderService): Promise<void> {
   await Promise.all(Array.from({ length: NEWSLETTERS }, (_, to) => queue.enqueue({ to })));
   await vi.waitFor(() => {
     expect(returnedAfter).toHaveLength(NEWSLETTERS);
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   stopping.abort();
   await worked;
   // Cluster time is in whole milliseconds.
@@ -246,7 +246,7 @@ async function failTogether({ client }: OrderService): Promise<void> {
 
 test(
   `each order has all effects exactly once, although workers are killed, blocked and stopped (seed ${seed})`,
-  { timeout: 10 * PATIENCE_MS + 2 * longMs },
+  { timeout: 10 * LONG_TIMEOUT_MS + 2 * longMs },
   async () => {
     const service = await OrderService.start();
     const { services, workers } = service;
@@ -257,7 +257,7 @@ test(
       await Promise.all([killWorkers(service, random), failTogether(service)]);
       await stopWorkers(service);
     } while (systemClock.now() < end);
-    await workers.stop(PATIENCE_MS);
+    await workers.stop(LONG_TIMEOUT_MS);
 
     const { calls } = services;
     const keys = new Set(calls.map(({ service: name, order, key }) => `${name} ${order} ${key}`));

@@ -20,7 +20,7 @@ const order = workflow(async (isDeclined, flow) => {
   const step = (name, options) => flow.step(name, call(name), options);
   seen.push(await step("reserve", { undo: call("release") }));
   const offers = [step("left"), step("right")];
-  seen.push(await Promise.race([...offers, flow.sleep("patience", 30).then(() => "late")]));
+  seen.push(await Promise.race([...offers, flow.sleep("deadline", 30).then(() => "late")]));
   seen.push(await Promise.all(offers));
   seen.push([await flow.receive("paid"), await flow.receive("paid")]);
   await flow.sleep("cool-off", 100);

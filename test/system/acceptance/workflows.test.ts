@@ -13,8 +13,8 @@ import { serve } from "./serve.ts";
 
 const PROGRAM = new URL("workflow-worker.mjs", import.meta.url);
 /** Maximum duration of each wait, also on a busy machine. */
-const PATIENCE_MS = 60_000;
-const patiently = { timeoutMs: PATIENCE_MS };
+const LONG_TIMEOUT_MS = 60_000;
+const longTimeout = { timeoutMs: LONG_TIMEOUT_MS };
 
 /** The request of a step. `seen` has the results, winners and signals that its attempt has got so far. */
 interface Call {
@@ -53,12 +53,12 @@ test("150 workflows write once and see the same results, while workers and leade
     const [id, isDeclined] = [`${number}`, number % 3 === 0];
     for (const name of ["reserve", "left", "right", isDeclined ? "release" : "book"])
       counts[`count/${id}/${name}`] = 1;
-    await queue.enqueue(isDeclined, { id, ...patiently });
+    await queue.enqueue(isDeclined, { id, ...longTimeout });
     for (const part of ["first", "first", "second"]) {
       await delay((number % 5) * 50);
-      expect(await queue.send(id, "paid", part, { id: part, ...patiently })).toBe(true);
+      expect(await queue.send(id, "paid", part, { id: part, ...longTimeout })).toBe(true);
     }
-    const end = await queue.result(id, patiently).then(() => "booked", String);
+    const end = await queue.result(id, longTimeout).then(() => "booked", String);
     expect(end).toContain(isDeclined ? "was undone: declined" : "booked");
   };
   /** Hits a worker in the middle of a step. The other workers can only finish its orders after its lease has ended. */
@@ -68,9 +68,9 @@ test("150 workflows write once and see the same results, while workers and leade
     });
     workers.signal(application, round === 2 ? "SIGSTOP" : "SIGKILL");
     if (round % 2 === 1) {
-      const { id, term } = await cluster.leaderAfter(0, PATIENCE_MS);
+      const { id, term } = await cluster.leaderAfter(0, LONG_TIMEOUT_MS);
       await cluster.member(id).kill();
-      await cluster.leaderAfter(term, PATIENCE_MS);
+      await cluster.leaderAfter(term, LONG_TIMEOUT_MS);
       await cluster.launch(id);
     }
     await orders;
@@ -81,7 +81,7 @@ test("150 workflows write once and see the same results, while workers and leade
     const orders = Promise.all(Array.from({ length: 25 }, (_, at) => order(25 * round + at)));
     await Promise.all([orders, disturb(round, orders)]);
   }
-  await workers.stop(PATIENCE_MS);
+  await workers.stop(LONG_TIMEOUT_MS);
 
   expect(workers.problems).toEqual([]);
   expect(calls.length, "each fault repeats a step").toBeGreaterThanOrEqual(4 * 150 + 6);
@@ -92,7 +92,7 @@ test("150 workflows write once and see the same results, while workers and leade
   const { entries } = await db.range({ prefix: "count/", limit: 1_000 });
   expect(Object.fromEntries(entries.map(({ key, value }) => [key, value]))).toEqual(counts);
   // Finished workflows keep their journals until the queue has no room for them.
-  await queue.configure({ keep: { bytes: 1 } }, patiently);
+  await queue.configure({ keep: { bytes: 1 } }, longTimeout);
   const member = MemberClient.connect(cluster.endpoints[0] ?? "");
   onTestFinished(() => member.close());
   const backup = await member.backup();
@@ -109,10 +109,10 @@ test("none of 1,000 workflows stays asleep if its signal is sent 0 to 4 ms after
   // Few run at a time, so that each starts at once, and its signal meets its first attempt.
   const lanes = [0, 1, 2, 3].map(async (lane) => {
     for (let number = lane; number < 1_000; number += 4) {
-      const { id } = await queue.enqueue(null, patiently);
+      const { id } = await queue.enqueue(null, longTimeout);
       if (number % 5 > 0) await delay(number % 5);
-      await queue.send(id, "go", number, patiently);
-      expect(await queue.result(id, patiently)).toBe(number);
+      await queue.send(id, "go", number, longTimeout);
+      expect(await queue.result(id, longTimeout)).toBe(number);
     }
   });
   await Promise.all(lanes);

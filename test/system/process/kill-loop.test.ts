@@ -12,7 +12,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { MEMBER_IDS, type LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { connect, Workload } from "./workload.ts";
-import { PATIENCE_MS, QUICK, runningCluster } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, QUICK, runningCluster } from "../../tools/cli/support.ts";
 import { seed } from "../../support/seed.ts";
 
 /**
@@ -53,7 +53,7 @@ afterEach(async () => {
 }, 60_000);
 
 async function leaderOf(cluster: LocalCluster): Promise<string> {
-  return (await cluster.leaderAfter(0, PATIENCE_MS)).id;
+  return (await cluster.leaderAfter(0, LONG_TIMEOUT_MS)).id;
 }
 
 /** Deletes the data of the key-value store of a member, but not its log. */
@@ -67,7 +67,7 @@ async function deleteState(id: string): Promise<void> {
  * snapshot changes when it has received it, and at each flush. The first flush deletes the received one in the background.
  */
 async function untilFlushed(cluster: LocalCluster, id: string): Promise<void> {
-  const client = connect([cluster.addresses.get(id) ?? ""], PATIENCE_MS);
+  const client = connect([cluster.addresses.get(id) ?? ""], LONG_TIMEOUT_MS);
   const snapshotIndex = async (): Promise<number> => (await client.status()).snapshotIndex;
   for (let changes = 0; changes < 4; changes += 1)
     await expect.poll(snapshotIndex).toBeGreaterThan(await snapshotIndex());
@@ -128,13 +128,13 @@ test(
       seed,
       // One client retries for longer than each outage lasts, so its writes are sent again and must not be applied
       // twice. The other one gives up earlier, so some of its writes have an unknown outcome.
-      deadlinesMs: [PATIENCE_MS, 700],
+      deadlinesMs: [LONG_TIMEOUT_MS, 700],
       restMs: REST_MS,
     });
     const { ledger } = load;
     const progress = async (least = 25, range = 100): Promise<void> => {
       const more = least + ((seed + ledger.count("acknowledged")) % range);
-      await load.untilAcknowledged(ledger.count("acknowledged") + more, PATIENCE_MS);
+      await load.untilAcknowledged(ledger.count("acknowledged") + more, LONG_TIMEOUT_MS);
     };
     /** Makes all writers write without a rest, so that the next kill interrupts many writes. */
     const speedUp = async (least: number): Promise<void> => {
@@ -176,7 +176,7 @@ test(
     expect(kills).toBeGreaterThanOrEqual(10);
     expect(lostStates).toBeGreaterThanOrEqual(1);
     for (const [id, endpoint] of running.addresses) {
-      const state = await load.stateAt(endpoint, PATIENCE_MS);
+      const state = await load.stateAt(endpoint, LONG_TIMEOUT_MS);
       expect({ id, problems: ledger.problemsOf(state) }).toEqual({ id, problems: [] });
     }
     if (longMs > 0)

@@ -7,7 +7,7 @@ import { expect, onTestFinished } from "vitest";
 import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";
-import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { Member, type MemberSettings } from "./member.ts";
 import { Workload } from "./workload.ts";
 
@@ -128,7 +128,7 @@ export class Machines {
       "RAFT_TRANSFER_FAILED",
       "RAFT_STOPPED",
     ];
-    for (const deadline = Date.now() + PATIENCE_MS; ; await delay(20)) {
+    for (const deadline = Date.now() + LONG_TIMEOUT_MS; ; await delay(20)) {
       try {
         return await action(await this.leader());
       } catch (error) {
@@ -139,7 +139,7 @@ export class Machines {
   }
 
   async leader(): Promise<Member> {
-    for (const deadline = Date.now() + PATIENCE_MS; Date.now() < deadline; await delay(20)) {
+    for (const deadline = Date.now() + LONG_TIMEOUT_MS; Date.now() < deadline; await delay(20)) {
       for (const member of this.#members.values()) {
         if (!member.isUp) continue;
         const status = await member.status().catch(() => undefined);
@@ -161,14 +161,14 @@ export class Machines {
       endpoints: endpoints.map((id) => this.address(id)),
       writersPerClient: 4,
       seed: 1,
-      deadlinesMs: [PATIENCE_MS],
+      deadlinesMs: [LONG_TIMEOUT_MS],
       restMs: REST_MS,
       former: this.#load,
     });
     this.#load = load;
     const { ledger } = load;
     const progress = (): Promise<void> =>
-      load.untilAcknowledged(ledger.count("acknowledged") + WRITES, PATIENCE_MS);
+      load.untilAcknowledged(ledger.count("acknowledged") + WRITES, LONG_TIMEOUT_MS);
     load.start();
     try {
       await progress();
@@ -187,7 +187,7 @@ export class Machines {
   /** Checks that every member has applied the writes of all clients exactly once. */
   async expectAllWrites(): Promise<void> {
     for (const id of await this.memberIds()) {
-      const state = await this.#load?.stateAt(this.address(id), PATIENCE_MS);
+      const state = await this.#load?.stateAt(this.address(id), LONG_TIMEOUT_MS);
       const problems = this.#load?.ledger.problemsOf(state ?? new Map());
       assert.deepEqual({ id, problems }, { id, problems: [] });
     }

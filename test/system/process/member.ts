@@ -13,7 +13,7 @@ import type { NodeStatus } from "../../../src/raft/node/status.ts";
 import { fileStorage } from "../../../src/raft/storage/file-storage.ts";
 import { levelTables } from "../../../src/raft/tables/level.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
-import { PATIENCE_MS } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 
 const PROGRAM = fileURLToPath(new URL("member.mjs", import.meta.url));
 
@@ -74,7 +74,7 @@ export class Member {
 
   /** Waits until the member has a status for which `isReached` returns true. */
   async until(isReached: (status: NodeStatus) => boolean): Promise<void> {
-    for (const deadline = Date.now() + PATIENCE_MS; ; await delay(5)) {
+    for (const deadline = Date.now() + LONG_TIMEOUT_MS; ; await delay(5)) {
       const status = await this.status();
       if (isReached(status)) return;
       if (Date.now() > deadline)

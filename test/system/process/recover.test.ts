@@ -6,7 +6,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { freeBasePort, MEMBER_IDS } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import {
-  PATIENCE_MS,
+  LONG_TIMEOUT_MS,
   Program,
   quorate,
   startMember,
@@ -18,7 +18,7 @@ import { comeBack, Machines } from "./machines.ts";
 const DISTANCE = 2 ** 32;
 
 function connect(...endpoints: readonly string[]): Client {
-  const client = Client.connect({ endpoints, timeoutMs: PATIENCE_MS, retryMaxMs: 50 });
+  const client = Client.connect({ endpoints, timeoutMs: LONG_TIMEOUT_MS, retryMaxMs: 50 });
   onTestFinished(() => client.close());
   return client;
 }
@@ -45,7 +45,7 @@ test("a backup under load contains every acknowledged write and no half transfer
   })();
 
   const file = join(folder, "backup");
-  await expect.poll(() => transfers, { timeout: PATIENCE_MS }).toBeGreaterThan(10);
+  await expect.poll(() => transfers, { timeout: LONG_TIMEOUT_MS }).toBeGreaterThan(10);
   const before = transfers;
   const made = await new Program("backup", file, "--endpoints", addresses.join(",")).ended;
   expect(made).toMatchObject({ code: 0, stderr: "" });

@@ -6,7 +6,7 @@ import { open } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
-import { PATIENCE_MS } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 import { Machines } from "./machines.ts";
 
 const FIRST = ["n1", "n2", "n3"] as const;
@@ -21,7 +21,7 @@ async function largeCluster(
   const machines = await Machines.cluster(ids, { killable, snapshot });
   const client = connect({
     endpoints: ids.map((id) => machines.address(id)),
-    timeoutMs: PATIENCE_MS,
+    timeoutMs: LONG_TIMEOUT_MS,
   });
   for (const key of KEYS) await client.put(key, randomBytes(160_000));
   await client.close();
@@ -61,7 +61,7 @@ async function expectEqualStates(machines: Machines, count: number): Promise<voi
   const members = Array.from({ length: count }, () => ({ result: "equal" }));
   await vi.waitFor(async () => {
     expect(await machines.onLeader((leader) => leader.call("verify"))).toMatchObject({ members });
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   for (const id of await machines.memberIds())
     expect(namesIn(machines, id, /^(received|moving)/)).toEqual([]);
 }
@@ -122,7 +122,7 @@ test.each([
       expect(await changed).toContain("n4");
       await expectEqualStates(machines, 4);
       // The check of the writes knows only the keys of the load.
-      const client = connect({ endpoints: [machines.address("n2")], timeoutMs: PATIENCE_MS });
+      const client = connect({ endpoints: [machines.address("n2")], timeoutMs: LONG_TIMEOUT_MS });
       await Promise.all(KEYS.map((key) => client.delete(key)));
       await client.close();
     });

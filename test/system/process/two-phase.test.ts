@@ -7,13 +7,13 @@ import { expect, onTestFinished, test } from "vitest";
 import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { connect, embed } from "../../../src/index.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
-import { PATIENCE_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { FakeSource, Gate, refuse } from "../../store/support/fake-source.ts";
 import { loggerFor, order } from "../../store/two-phase/shop.ts";
 import { comeBack, Machines } from "./machines.ts";
 import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
 
-const PATIENT = { timeout: PATIENCE_MS, interval: 20 };
+const LONG_TIMEOUT = { timeout: LONG_TIMEOUT_MS, interval: 20 };
 
 async function succeed(...args: readonly string[]): Promise<void> {
   expect(await quorate(...args)).toMatchObject({ code: 0 });
@@ -57,7 +57,7 @@ test.each(Object.entries(WAYS))(
     b.before.commit = refuse;
     await orders.run(order);
     const undecided = orders.run((tx) => order(tx).then(gate.wait));
-    await expect.poll(() => gate.isReached, PATIENT).toBe(true);
+    await expect.poll(() => gate.isReached, LONG_TIMEOUT).toBe(true);
     const restore = await save(machines, join(await temporaryFolder(), "saved"));
     const lost = await orders.run(order);
     await machines.member("n1").kill();
@@ -71,8 +71,8 @@ test.each(Object.entries(WAYS))(
     b.before = {};
     void orders.recover({ intervalMs: 20 });
 
-    await expect.poll(() => listTwoPhase(client), PATIENT).toEqual([]);
-    await expect.poll(() => warnings, PATIENT).toHaveLength(1);
+    await expect.poll(() => listTwoPhase(client), LONG_TIMEOUT).toEqual([]);
+    await expect.poll(() => warnings, LONG_TIMEOUT).toHaveLength(1);
     expect(warnings[0]).toMatch(`source.commit("${lost.id}")`);
     expect([a.rows.length, b.rows.length, ...b.changes.keys()]).toEqual([2, 1, lost.id]);
     await orders.run(order);
@@ -99,11 +99,13 @@ test("two-phase rule 9: after a rescue, a decision that may never have been comm
 
   void orders.recover({ intervalMs: 20 });
 
-  await expect.poll(() => listTwoPhase(client), PATIENT).toMatchObject([{ id }]);
-  await expect.poll(() => warnings, PATIENT).toEqual([expect.stringContaining(`abort("${id}")`)]);
+  await expect.poll(() => listTwoPhase(client), LONG_TIMEOUT).toMatchObject([{ id }]);
+  await expect
+    .poll(() => warnings, LONG_TIMEOUT)
+    .toEqual([expect.stringContaining(`abort("${id}")`)]);
   expect([a.rows, b.rows, ...b.changes.keys()]).toEqual([["row"], ["row"], id]);
   await b.abort(id);
-  await expect.poll(() => listTwoPhase(client), PATIENT).toEqual([]);
+  await expect.poll(() => listTwoPhase(client), LONG_TIMEOUT).toEqual([]);
 });
 
 test("two-phase rule 9: after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
@@ -112,7 +114,7 @@ test("two-phase rule 9: after the loss of a majority, recovery only reports a ch
   await machines.member("n3").until(({ lastApplied }) => lastApplied > 0);
   await machines.member("n3").end();
   const endpoints = [machines.address("n1"), machines.address("n2")];
-  await using old = connect({ endpoints, timeoutMs: PATIENCE_MS });
+  await using old = connect({ endpoints, timeoutMs: LONG_TIMEOUT_MS });
   b.before.commit = refuse;
   const { id } = await twoPhase(old, "orders", { a, b }).run(order);
   await Promise.all(["n1", "n2"].map((name) => machines.member(name).end()));
@@ -122,14 +124,16 @@ test("two-phase rule 9: after the loss of a majority, recovery only reports a ch
   const logger = loggerFor(warnings);
   await using client = connect({
     endpoints: [machines.address("n3")],
-    timeoutMs: PATIENCE_MS,
+    timeoutMs: LONG_TIMEOUT_MS,
     logger,
   });
   const manual = Object.assign(b, { manualCommands: (each: string) => `RESOLVE ${each}` });
 
   void twoPhase(client, "orders", { a, b: manual }).recover();
 
-  await expect.poll(() => warnings, PATIENT).toEqual([expect.stringContaining(`RESOLVE ${id}`)]);
+  await expect
+    .poll(() => warnings, LONG_TIMEOUT)
+    .toEqual([expect.stringContaining(`RESOLVE ${id}`)]);
   expect([...b.changes.keys()]).toEqual([id]);
 });
 
@@ -140,11 +144,11 @@ test("an application with a token recovers the transaction of an embedded member
     data,
     address,
     secret,
-    timeoutMs: PATIENCE_MS,
+    timeoutMs: LONG_TIMEOUT_MS,
     logger: loggerFor([]),
   });
   const token = createToken(secret, "shop");
-  await using shop = connect({ endpoints: [address], secret: token, timeoutMs: PATIENCE_MS });
+  await using shop = connect({ endpoints: [address], secret: token, timeoutMs: LONG_TIMEOUT_MS });
   const [a, b] = [new FakeSource(), new FakeSource()];
   b.before = { commit: refuse, abort: refuse };
   await twoPhase(member, "orders", { a, b }).run(order);
@@ -154,6 +158,6 @@ test("an application with a token recovers the transaction of an embedded member
   b.before = {};
   void orders.recover();
 
-  await expect.poll(() => b.changes.size, PATIENT).toBe(0);
+  await expect.poll(() => b.changes.size, LONG_TIMEOUT).toBe(0);
   expect([a.rows, b.rows]).toEqual([["row"], ["row"]]);
 });

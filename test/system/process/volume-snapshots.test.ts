@@ -6,16 +6,16 @@ import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { MEMBER_IDS } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../src/store/client/client.ts";
-import { PATIENCE_MS, temporaryFolder } from "../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { comeBack, Machines } from "./machines.ts";
 
-const PATIENT = { timeout: PATIENCE_MS };
+const LONG_TIMEOUT = { timeout: LONG_TIMEOUT_MS };
 
 test("store rule 77: clients refuse a cluster that was started from copies, and go on with higher tokens in a cluster from their backup", async () => {
   const snapshots = await temporaryFolder();
   const machines = await Machines.cluster(MEMBER_IDS, { killable: MEMBER_IDS });
   const endpoints = MEMBER_IDS.map((id) => machines.address(id));
-  const client = Client.connect({ endpoints, timeoutMs: PATIENCE_MS, retryMaxMs: 50 });
+  const client = Client.connect({ endpoints, timeoutMs: LONG_TIMEOUT_MS, retryMaxMs: 50 });
   onTestFinished(() => client.close());
   const nextToken = (): Promise<number> => client.lock("l").run(({ token }) => token);
   const putCopiesBack = async (): Promise<void> => {
@@ -41,7 +41,7 @@ test("store rule 77: clients refuse a cluster that was started from copies, and 
   await putCopiesBack();
   await Promise.all(MEMBER_IDS.map((id) => machines.start(id, ...MEMBER_IDS)));
   await expect(nextToken()).rejects.toMatchObject({ code: "RAFT_ROLLED_BACK" });
-  await expect.poll(() => [...cache.keys()], PATIENT).toEqual(["a/last-copy"]);
+  await expect.poll(() => [...cache.keys()], LONG_TIMEOUT).toEqual(["a/last-copy"]);
 
   await putCopiesBack();
   const folders = MEMBER_IDS.map((id) => machines.folder(id));
@@ -50,9 +50,9 @@ test("store rule 77: clients refuse a cluster that was started from copies, and 
   await Promise.all(MEMBER_IDS.map((id) => machines.start(id, ...MEMBER_IDS)));
   expect(await machines.change({ add: machines.addressesOf("n1", "n3") })).toEqual(MEMBER_IDS);
 
-  await expect.poll(nextToken, PATIENT).toBeGreaterThan(token);
+  await expect.poll(nextToken, LONG_TIMEOUT).toBeGreaterThan(token);
   await client.put("a/new", 1);
   await expect
-    .poll(() => Object.fromEntries(cache), PATIENT)
+    .poll(() => Object.fromEntries(cache), LONG_TIMEOUT)
     .toEqual({ "a/last-copy": "n2", "a/new": 1 });
 });

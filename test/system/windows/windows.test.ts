@@ -7,7 +7,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { connect, type Client } from "../../../src/index.ts";
 import { endpointsFrom, freePorts, Program } from "../../tools/cli/support.ts";
-import { APP, PATIENTLY, setUp, taskkill, tearDown, WindowsNode } from "./wine.ts";
+import { APP, LONG_TIMEOUT, setUp, taskkill, tearDown, WindowsNode } from "./wine.ts";
 
 beforeAll(setUp, 900_000);
 afterAll(tearDown);
@@ -22,7 +22,7 @@ const peersFrom = (port: number): string =>
   [0, 1, 2].map((at) => `n${at + 1}=127.0.0.1:${port + at}`).join();
 
 function clientOf(endpoints: string): Client {
-  const client = connect({ endpoints: endpoints.split(","), timeoutMs: PATIENTLY.timeout });
+  const client = connect({ endpoints: endpoints.split(","), timeoutMs: LONG_TIMEOUT.timeout });
   onTestFinished(() => client.close());
   return client;
 }
@@ -52,7 +52,7 @@ test("two members on Windows and one on Linux lose no write in a kill of the lea
   await Promise.all([n1, n2].map((member) => member.shows(/is ready/)));
   const client = clientOf(endpointsFrom(port));
   // A transfer fails until the member has caught up.
-  const makeLeader = (id: string) => vi.waitFor(() => client.transferLeadership(id), PATIENTLY);
+  const makeLeader = (id: string) => vi.waitFor(() => client.transferLeadership(id), LONG_TIMEOUT);
   await makeLeader("n1");
   const endCounting = keepCounting(client);
   const values = Array.from({ length: 40 }, () => randomBytes(256 * 1024).toString("hex"));
@@ -121,7 +121,7 @@ test("a blocked rename succeeds when the file becomes free, and fails if the fil
 
   expect(await quorate(command).ends(1)).toMatch(/E(?:PERM|BUSY).*rename/);
   const backup = quorate(command);
-  await expect.poll(() => readdirSync(APP).join(), PATIENTLY).toContain(".incomplete");
+  await expect.poll(() => readdirSync(APP).join(), LONG_TIMEOUT).toContain(".incomplete");
   // This is the duration of the fault. Nothing shows that an attempt has failed.
   await delay(2000);
   await scanner.ctrlC();

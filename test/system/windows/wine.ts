@@ -18,7 +18,7 @@ import { onTestFinished, vi } from "vitest";
 
 const NODE = "nodejs=22.22.2";
 /** Options of a wait. Wine needs seconds to start a process. */
-export const PATIENTLY = { timeout: 90_000 };
+export const LONG_TIMEOUT = { timeout: 90_000 };
 
 const root = join(import.meta.dirname, "../../..");
 const home = mkdtempSync(join(tmpdir(), "quorate-wine-"));
@@ -91,7 +91,7 @@ export class WindowsNode {
 
   /** Waits until the output matches, and returns the matching text. */
   async shows(pattern: RegExp): Promise<string> {
-    await vi.waitFor(() => assert.match(this.output, pattern), PATIENTLY);
+    await vi.waitFor(() => assert.match(this.output, pattern), LONG_TIMEOUT);
     return pattern.exec(this.output)?.[0] ?? "";
   }
 

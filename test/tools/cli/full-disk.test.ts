@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { Client } from "../../../src/store/client/client.ts";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { failureOf } from "../../raft/node/support/outcome.ts";
-import { freePorts, PATIENCE_MS, quorate, startMember, temporaryFolder } from "./support.ts";
+import { freePorts, LONG_TIMEOUT_MS, quorate, startMember, temporaryFolder } from "./support.ts";
 
 test("a full member refuses new data and says so, restarts, and accepts data again after deletes", async () => {
   const folder = await temporaryFolder();
@@ -16,7 +16,7 @@ test("a full member refuses new data and says so, restarts, and accepts data aga
   const start = () => startMember("node", ...place, "--quota-mib", "16");
   const first = start();
   const link = new TcpClientLink();
-  const client = Client.connect({ endpoints: [address], link, timeoutMs: PATIENCE_MS });
+  const client = Client.connect({ endpoints: [address], link, timeoutMs: LONG_TIMEOUT_MS });
   onTestFinished(() => client.close());
   let count = 0;
   const fill = async (): Promise<void> => {
@@ -36,7 +36,7 @@ test("a full member refuses new data and says so, restarts, and accepts data aga
   // A member with enough room does not flush the last deletes, so the used bytes depend on the timing.
   const space = async () => (await client.status()).space;
   await expect.poll(space, { timeout: 40_000, interval: 200 }).toBe("ok");
-  await expect.poll(() => client.put("again", 1), { timeout: PATIENCE_MS }).toBeDefined();
+  await expect.poll(() => client.put("again", 1), { timeout: LONG_TIMEOUT_MS }).toBeDefined();
 });
 
 test("members and status name a member whose disk has no room, and backup still works", async () => {

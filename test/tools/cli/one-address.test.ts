@@ -14,7 +14,7 @@ import {
   clusterArguments,
   endpointsFrom,
   freePorts,
-  PATIENCE_MS,
+  LONG_TIMEOUT_MS,
   quorate,
   startMember,
   temporaryFolder,
@@ -92,7 +92,7 @@ test("quorate status and quorate report describe every member behind a balancer"
     const { stdout } = await run("status");
     for (const [at, address] of addresses.entries())
       expect(stdout).toMatch(new RegExp(`^n${at + 1} +${address} +(?!unreachable)\\w`, "m"));
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
 
   let reports = 0;
   const described = await vi.waitFor(async () => {
@@ -103,7 +103,7 @@ test("quorate status and quorate report describe every member behind a balancer"
     };
     expect(report.members.filter(({ diagnostics }) => diagnostics !== null)).toHaveLength(3);
     return report.members;
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   const names = described.map((each) => `${each.status.id} ${each.diagnostics?.status.id}`);
   expect(names.toSorted()).toEqual(["n1 n1", "n2 n2", "n3 n3"]);
 
@@ -129,7 +129,7 @@ test("the dashboard shows every member behind a balancer, and notices when one s
         const state = await collector.state();
         return state?.members.filter((each) => each.state !== "silent").map(({ id }) => id);
       },
-      { timeout: PATIENCE_MS },
+      { timeout: LONG_TIMEOUT_MS },
     );
 
   await answering().toEqual(["n1", "n2", "n3"]);
@@ -146,13 +146,13 @@ test("quorate members says which members run behind a balancer if none leads", a
   await quorate("status", "--ready", "--endpoints", endpointsFrom(port));
   await Promise.all(members.map((member) => member.stop()));
   // Both run, but neither starts an election.
-  const patient = commandLines
+  const withLongTimeouts = commandLines
     .slice(0, 2)
     .map((args) => [...args, "--election-timeout", "3600000"]);
-  for (const args of patient) startMember(...args);
+  for (const args of withLongTimeouts) startMember(...args);
   const direct = ["--endpoints", endpointsFrom(port)];
   const followers = async () => (await quorate("status", ...direct)).stdout.match(/follower/g);
-  await expect.poll(followers, { timeout: PATIENCE_MS }).toHaveLength(2);
+  await expect.poll(followers, { timeout: LONG_TIMEOUT_MS }).toHaveLength(2);
   const balancer = await TcpProxy.start(`127.0.0.1:${port}`);
   silenceAllBut(balancer.address);
 
@@ -160,6 +160,6 @@ test("quorate members says which members run behind a balancer if none leads", a
     (await quorate("members", "--endpoints", balancer.address, "--timeout", "2000")).stdout;
 
   await expect
-    .poll(advice, { timeout: PATIENCE_MS })
+    .poll(advice, { timeout: LONG_TIMEOUT_MS })
     .toMatch(/n2 at \S+ runs\n +n3 at \S+ does not answer/);
 });

@@ -29,7 +29,7 @@ export const PROGRAM: string = fileURLToPath(
 if (!existsSync(PROGRAM)) throw new Error(`${PROGRAM} does not exist: run "npm run build" first`);
 
 /** Maximum time to wait for an output. Other tests can keep the machine busy. */
-export const PATIENCE_MS = 60_000;
+export const LONG_TIMEOUT_MS = 60_000;
 
 /** Options of members that replace a dead leader quickly. */
 export const TIMING: readonly string[] = [
@@ -73,7 +73,7 @@ class Output {
 
   /** Waits until the pattern matches standard output or standard error, and returns the first match. */
   async shows(pattern: RegExp): Promise<RegExpExecArray> {
-    const late = AbortSignal.timeout(PATIENCE_MS);
+    const late = AbortSignal.timeout(LONG_TIMEOUT_MS);
     return await new Promise((resolve, reject) => {
       const end = (settle: () => void): void => {
         // The time limit would otherwise end a later wait.

@@ -8,7 +8,7 @@ import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import {
   endpointsFrom,
-  PATIENCE_MS,
+  LONG_TIMEOUT_MS,
   QUICK,
   quorate,
   startMember,
@@ -98,7 +98,7 @@ test("quorate members leads the operator through the replacement of a lost disk,
 
   await start(id).shows(/listens on/);
   await expect
-    .poll(listed, { timeout: PATIENCE_MS, interval: 500 })
+    .poll(listed, { timeout: LONG_TIMEOUT_MS, interval: 500 })
     .toContain("with an empty folder. If its data is lost");
   expect(await members("replace", id)).toMatchObject({ code: 0 });
   await ready();

@@ -20,7 +20,7 @@ import { CHROMIUM_OPTIONS } from "../../support/chromium.ts";
 import { addDeadLetters, fillKeys, fillQueues, HTML, idOf, LONG } from "./shop.ts";
 
 const PICTURES = process.env["PICTURES"];
-const PATIENCE = { timeout: 30_000 };
+const LONG_TIMEOUT = { timeout: 30_000 };
 const WIDE = { width: 1280, height: 760 };
 
 const data = mkdtempSync(join(tmpdir(), "quorate-page-"));
@@ -91,7 +91,7 @@ async function visit(fragment: string, role = "admin"): Promise<Page> {
   await context.addCookies([{ name: "role", value: role, url: origin }]);
   const page = await context.newPage();
   const errors: string[] = [];
-  page.setDefaultTimeout(PATIENCE.timeout);
+  page.setDefaultTimeout(LONG_TIMEOUT.timeout);
   page.on("pageerror", ({ message }) => errors.push(message));
   page.on(
     "console",
@@ -110,7 +110,7 @@ const follow = (page: Page, name: string | RegExp) =>
   page.getByRole("link", { name }).first().click();
 const shows = (page: Page, text: string | RegExp) => page.getByText(text).first().waitFor();
 const firstColumn = (page: Page) =>
-  expect.poll(() => page.locator(".first a").allInnerTexts(), PATIENCE);
+  expect.poll(() => page.locator(".first a").allInnerTexts(), LONG_TIMEOUT);
 const ids = (first: number, length: number) => Array.from({ length }, (_, at) => idOf(first + at));
 
 async function confirm(page: Page, name: string): Promise<void> {
@@ -184,7 +184,7 @@ test("finished, failed and long workflows show their steps on a time line", asyn
       ]);
       if (plot === "undone") await flow.child("visa", "visas", null, { id: "visa-1" });
       await flow.step("charge", flaky, { backoff, maxAttempts: plot === "failed" ? 2 : 3 });
-      await Promise.race([flow.receive("confirmed"), flow.sleep("patience", 400)]);
+      await Promise.race([flow.receive("confirmed"), flow.sleep("deadline", 400)]);
       await flow.step("car", (step) => step.fail("no car is left"));
     }),
   );
@@ -201,7 +201,7 @@ test("finished, failed and long workflows show their steps on a time line", asyn
   await shows(page, /receive confirmed abandoned/);
   const bar = (name: RegExp) =>
     page.locator(".steps li", { hasText: name }).locator("i").first().boundingBox();
-  const [sleep, undo] = [await bar(/sleep patience/), await bar(/undo flight/)];
+  const [sleep, undo] = [await bar(/sleep deadline/), await bar(/undo flight/)];
   expect(undo?.x).toBeGreaterThanOrEqual((sleep?.x ?? NaN) + (sleep?.width ?? NaN));
   expect(await page.getByRole("button", { name: "New signal" }).count()).toBe(0);
   await page.locator(".steps li").last().scrollIntoViewIfNeeded();
@@ -350,7 +350,7 @@ test("a table of a machine has columns, pages and a search by prefix, among 100,
   const page = await visit("#tables");
 
   await expect
-    .poll(() => page.locator(".names a").allInnerTexts(), PATIENCE)
+    .poll(() => page.locator(".names a").allInnerTexts(), LONG_TIMEOUT)
     .toEqual(["All keys", "odd", "seats", "holds", "shop", "orders", "stock", "users"]);
   await follow(page, "orders");
   await firstColumn(page).toEqual(ids(0, 50));
@@ -454,7 +454,7 @@ test("the usage can be sorted by each column", async () => {
   const names = () =>
     expect.poll(
       () => page.getByRole("table", { name: "Commands" }).locator("td:first-child").allInnerTexts(),
-      PATIENCE,
+      LONG_TIMEOUT,
     );
 
   await page.getByRole("row", { name: /shop.orders.byTotal index/ }).waitFor();

@@ -12,7 +12,7 @@ import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import {
   endpointsFrom,
   freePorts,
-  PATIENCE_MS,
+  LONG_TIMEOUT_MS,
   Program,
   quorate,
   temporaryFolder,
@@ -41,7 +41,7 @@ test("a click kills the leader, another member leads, and the counter goes on; k
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
   const page = await browser.newPage();
-  page.setDefaultTimeout(PATIENCE_MS);
+  page.setDefaultTimeout(LONG_TIMEOUT_MS);
   const errors: string[] = [];
   const urls: string[] = [];
   page.on("pageerror", ({ message }) => errors.push(message));
@@ -76,7 +76,7 @@ test("a click kills the leader, another member leads, and the counter goes on; k
   await page.getByText("If a voter fails now, writes must wait.").waitFor();
   await page.getByRole("button", { name: `Start ${leader}` }).click();
   const before = await counter();
-  await expect.poll(counter, { timeout: PATIENCE_MS }).toBeGreaterThan(before + 10);
+  await expect.poll(counter, { timeout: LONG_TIMEOUT_MS }).toBeGreaterThan(before + 10);
   await page
     .getByText("All 3 members answer. The cluster survives the failure of one voter.")
     .waitFor();
@@ -129,7 +129,7 @@ test("the page shows the members of any state machine, and leaves out what only 
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
   const page = await browser.newPage();
-  page.setDefaultTimeout(PATIENCE_MS);
+  page.setDefaultTimeout(LONG_TIMEOUT_MS);
 
   await page.goto(link);
 
@@ -166,7 +166,7 @@ test("the page shows a job with its data, progress, error and result, and retrie
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
   const page = await browser.newPage();
-  page.setDefaultTimeout(PATIENCE_MS);
+  page.setDefaultTimeout(LONG_TIMEOUT_MS);
   await page.goto(link);
   const shows = (text: string) =>
     page.locator(".panel").getByText(text, { exact: true }).first().waitFor();

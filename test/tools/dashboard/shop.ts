@@ -7,7 +7,7 @@ export const HTML = "<img src=x onerror=document.title='attack'>";
 export const LONG = `${"長".repeat(1000)}-end`;
 
 const PEOPLE = ["ann", "bob", "chloe", "dmitri", "emeka", "farah", "gus"];
-const PATIENCE = { timeout: 120_000 };
+const LONG_TIMEOUT = { timeout: 120_000 };
 
 export const idOf = (number: number): string => `order-${String(number).padStart(5, "0")}`;
 const mailOf = (number: number): string => `${PEOPLE[number % 7]}${number}@example.com`;
@@ -65,7 +65,7 @@ export async function addDeadLetters(db: Client, name: string, length: number): 
     },
     { signal: stop.signal, concurrency: 1000 },
   );
-  await vi.waitUntil(async () => (await queue.status()).dead === length, PATIENCE);
+  await vi.waitUntil(async () => (await queue.status()).dead === length, LONG_TIMEOUT);
   stop.abort();
   await working;
 }

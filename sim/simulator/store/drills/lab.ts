@@ -36,7 +36,7 @@ export class Lab {
   readonly simulation: Simulation;
   /** The address of this node drops the packets of clients, until the end of the round. */
   silent: SimProcess | undefined;
-  /** Whether all nodes restart before the next round, so that they forget their patience. */
+  /** Whether all nodes restart before the next round, so that they forget their longer timeouts. */
   restartsAll = false;
   readonly clock: SimClock;
   readonly #rng: Rng;
@@ -158,7 +158,7 @@ export class Lab {
     for (const { kill } of this.#clients.splice(0)) kill();
     for (const process of simulation.processes) {
       const { slot, incarnation, disk } = process;
-      // If a leader spoke again after a silence, its followers would become patient.
+      // If a leader spoke again after a silence, its followers would raise their timeouts.
       const isIsolated = simulation.processes.every(
         (other) => other.slot === slot || simulation.network.link(slot, other.slot).isCut,
       );

@@ -152,7 +152,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
     maxMs: 4 * ELECTION_TIMEOUT_MS + WORK_MS,
     measure: (lab) => stepsDown(lab, () => (lab.leader.applyUs = 1000 * MAX_ROUND_MS)),
   },
-  "patient-followers": {
+  "longer-timeouts": {
     ...pauseOfWrites(
       "a pause of 200 ms and a later freeze of the leader",
       2 * 250 + 200,
@@ -394,7 +394,7 @@ export async function runStopwatch(simulation: Simulation): Promise<readonly num
   for (const name of schedule.drills ?? []) {
     const drill = DRILLS[name];
     const times: number[] = [];
-    // The faults of the last drill may have made some nodes patient.
+    // The faults of the last drill may have raised the timeouts of some nodes.
     lab.restartsAll = name !== schedule.drills?.[0];
     while (times.length < (drill.rounds ?? ROUNDS) && safety.violation === undefined) {
       // The clock of a client can be a little fast.

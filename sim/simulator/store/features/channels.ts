@@ -20,7 +20,7 @@ const CHANNELS = [
 const VARIANTS = [1, 1, 1, 1, 0, 0, 2];
 
 /** Time in milliseconds in which a message must arrive after the faults. The poll of a watch ends by itself only later. */
-const PATIENCE_MS = 8000;
+const TIMEOUT_MS = 8000;
 
 /** A message, whose data is its index in `Talk.messages`. Its moments come from `Talk.now`. */
 interface Message {
@@ -96,7 +96,7 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
   for (let tries = 0; tries < 20 && !hasHeard; tries += 1) {
     await pause(clock, rng.below(300));
     const id = await publish(process, store);
-    const [now, deadline] = [all.now(), clock.now() + PATIENCE_MS];
+    const [now, deadline] = [all.now(), clock.now() + TIMEOUT_MS];
     const missing = () =>
       missingIn(all, variant, subscription.run(), (each) => each.acknowledgedAt < now);
     while (missing() !== -1 && clock.now() < deadline) await pause(clock, 50);

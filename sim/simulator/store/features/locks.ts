@@ -118,7 +118,7 @@ async function lastTurns({ store, clock }: Process): Promise<Step> {
 async function takeTurn(process: Process, claim: Claim): Promise<"killed" | undefined> {
   const { clock, rng, note, kill } = process;
   const shared = lockOf(process, claim);
-  // An impatient request ends at any moment, also while the lock is being granted.
+  // A request with a short timeout ends at any moment, also while the lock is being granted.
   const timeoutMs = rng.pick([rng.between(1, 30), rng.between(30, 500), process.timeoutMs, 10_000]);
   const time = new Scope(clock, process.ending).endAfter(timeoutMs);
   const options = rng.chance(500_000) ? { timeoutMs } : { signal: time.signal };

@@ -289,7 +289,7 @@ export class SnapshotReceiver {
 }
 
 /** Number of election timeouts without a chunk after which the next member is asked. */
-const PATIENCE = 2;
+const TIMEOUT_FACTOR = 2;
 
 /** Number of requests for a state after which a repair gives up. */
 const MAX_REQUESTS_OF_REPAIR = 20;
@@ -380,9 +380,9 @@ class LostState {
     if (this.#sources !== undefined && this.#asked >= this.#maxRequests && !this.#hasReceivedChunk)
       return this.#end(undefined);
     const others = this.#sources === undefined ? this.#othersIn() : [...this.#sources.keys()];
-    const patienceMs = PATIENCE * raft.electionTimeoutMs;
+    const timeoutMs = TIMEOUT_FACTOR * raft.electionTimeoutMs;
     // Within this time, a member that has lost its state asks every other member.
-    const since = clock.now() - 2 * others.length * patienceMs;
+    const since = clock.now() - 2 * others.length * timeoutMs;
     const isLost = (id: NodeId): boolean => (this.#lostAt.get(id) ?? -Infinity) >= since;
     if (
       this.#sources === undefined &&
@@ -400,7 +400,7 @@ class LostState {
       this.#request(to);
     }
     this.#hasReceivedChunk = false;
-    this.#timer = clock.setTimer(patienceMs, () => this.#ask());
+    this.#timer = clock.setTimer(timeoutMs, () => this.#ask());
   }
 
   /**

@@ -40,7 +40,7 @@ const MAX_KEPT_SIZES = 4;
 const MAX_ATTEMPTS = 5;
 
 /** Maximum time to wait for a response, in election timeouts. The minimum is one election timeout. */
-const MAX_PATIENCE = 8;
+const MAX_TIMEOUT_FACTOR = 8;
 
 /** The pause after a transfer of a damaged state has failed, in election timeouts. The next one will probably fail, too. */
 const DAMAGED_PAUSE = 20;
@@ -317,7 +317,7 @@ class SnapshotSender {
    * Time to wait for the next response. It doubles after each timeout, because on a slow line the chunk may still be on its
    * way, and every copy delays the next one. It halves with each response.
    */
-  #patienceMs: number;
+  #timeoutMs: number;
   #timer: Timer | undefined;
   #ended = false;
 
@@ -326,7 +326,7 @@ class SnapshotSender {
     this.#addressed = addressed;
     this.#settings = settings;
     this.#node = node;
-    this.#patienceMs = settings.raft.electionTimeoutMs;
+    this.#timeoutMs = settings.raft.electionTimeoutMs;
     const { stateMachine, bounds } = settings;
     this.#pieceBytes = bounds.pieceBytes;
     const { files, storedId } = addressed;
@@ -354,7 +354,7 @@ class SnapshotSender {
     if (last.message.done) return this.end(true);
     const tookMs = this.#settings.clock.now() - last.sentAt;
     if (this.#adaptPieces(last, tookMs) && last.isLate !== true) this.#adaptWindow(last, tookMs);
-    this.#patienceMs = Math.max(this.#settings.raft.electionTimeoutMs, this.#patienceMs / 2);
+    this.#timeoutMs = Math.max(this.#settings.raft.electionTimeoutMs, this.#timeoutMs / 2);
     this.#timeouts = 0;
     // A broken connection loses all chunks in flight. They must not need a timeout each.
     if (last.isLate === true) this.#repeatOldest();
@@ -459,7 +459,7 @@ class SnapshotSender {
   #restartTimer(): void {
     this.#timer?.cancel();
     if (this.#unconfirmed.length === 0) return;
-    this.#timer = this.#settings.clock.setTimer(this.#patienceMs, () => this.#onTimeout());
+    this.#timer = this.#settings.clock.setTimer(this.#timeoutMs, () => this.#onTimeout());
   }
 
   /** Repeats only the oldest chunk, because the line may be slow. */
@@ -467,7 +467,7 @@ class SnapshotSender {
     this.#timeouts += 1;
     if (this.#timeouts === MAX_ATTEMPTS) return this.end(false);
     const { electionTimeoutMs } = this.#settings.raft;
-    this.#patienceMs = Math.min(MAX_PATIENCE * electionTimeoutMs, 2 * this.#patienceMs);
+    this.#timeoutMs = Math.min(MAX_TIMEOUT_FACTOR * electionTimeoutMs, 2 * this.#timeoutMs);
     this.#window = 1;
     for (const each of this.#unconfirmed) each.isLate = true;
     this.#repeatOldest();

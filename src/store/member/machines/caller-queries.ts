@@ -54,7 +54,7 @@ const FAST_QUERIES = 20;
 const MAX_CALM_MS = 64_000;
 
 /** The caller's own time limit ends a query that waits for its turn. */
-const PATIENT = { since: 0, patienceMs: Infinity };
+const NO_TIMEOUT = { since: 0, queueTimeoutMs: Infinity };
 
 interface Surroundings {
   readonly store: StoreReader;
@@ -215,7 +215,7 @@ export class CallerQueries implements OwnQueries {
     const count: Asked["count"] = (end, ms) =>
       (counted = [{ machine: target.machine, name: target.name }, end, ms]);
     const indexes = indexesFor(machine, all, record);
-    const asked = { machine, target, reader, view, indexes, count, patience: PATIENT };
+    const asked = { machine, target, reader, view, indexes, count, timeout: NO_TIMEOUT };
     const outcome = await this.#runner.ask(asked);
     if (outcome instanceof Wait || outcome.type === "not-yet" || found.size > 0) return undefined;
     if (outcome.isLate === true) return outcome;

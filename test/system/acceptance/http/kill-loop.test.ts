@@ -25,7 +25,7 @@ const TTL_MS = 3000;
 /** Long enough to lose a lease. */
 const PAUSE_MS = TTL_MS + 1000;
 /** Maximum duration of each step, also on a busy machine. */
-const PATIENCE_MS = 60_000;
+const LONG_TIMEOUT_MS = 60_000;
 /** Duration of a job, and the time between two new ones. So workers are often interrupted in a job, but keep up. */
 const JOB_MS = 100;
 
@@ -150,11 +150,11 @@ class Processes {
     const [, , numbers] = PROCESSES[kind];
     if (kind === "watcher") {
       const { length } = this.reports;
-      await vi.waitUntil(() => this.reports.length > length, PATIENCE_MS);
+      await vi.waitUntil(() => this.reports.length > length, LONG_TIMEOUT_MS);
       return numbers[0];
     }
     const done = new AbortController();
-    const timer = setTimeout(() => done.abort(), PATIENCE_MS);
+    const timer = setTimeout(() => done.abort(), LONG_TIMEOUT_MS);
     try {
       const { signal } = done;
       const waits = numbers.map((n) => once(this.#activity, String(n), { signal }).then(() => n));
@@ -186,10 +186,10 @@ async function disturb(
     send("SIGCONT");
   };
   if (victim === "leader") {
-    const { id, term } = await cluster.leaderAfter(0, PATIENCE_MS);
+    const { id, term } = await cluster.leaderAfter(0, LONG_TIMEOUT_MS);
     const { pid = NaN } = cluster.member(id);
     await interrupt((name) => process.kill(pid, name));
-    await cluster.leaderAfter(term, PATIENCE_MS);
+    await cluster.leaderAfter(term, LONG_TIMEOUT_MS);
     if (signal === "SIGKILL") await cluster.launch(id);
   } else if (victim === "server") {
     const server = servers[Math.floor(choice * servers.length)];
@@ -206,7 +206,7 @@ async function countersOf(client: Client): Promise<readonly unknown[]> {
   await vi.waitFor(async () => {
     const status = await client.queue("mail").status();
     expect(status).toMatchObject({ waiting: 0, delayed: 0, running: 0, dead: 0 });
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   for await (const { changes } of client.watch({ prefix: "done/mail/" }))
     return changes.map(({ value }) => value);
   return [];
@@ -214,7 +214,7 @@ async function countersOf(client: Client): Promise<readonly unknown[]> {
 
 test.for(["directly", "through nginx"])(
   `Python and Node share jobs, a lock and keys %s while processes are killed and paused (http rules 1, 2 and 5; seed ${seed})`,
-  { timeout: 5 * PATIENCE_MS + 2 * longMs },
+  { timeout: 5 * LONG_TIMEOUT_MS + 2 * longMs },
   async (way) => {
     const store = await startStore(3);
     const nginx = way === "directly" ? undefined : await startNginx(store.folder, store.ports);
@@ -238,8 +238,8 @@ test.for(["directly", "through nginx"])(
     await producer.stop();
     const counters = await countersOf(store.client);
     const last = producer.history.at(-1)?.index ?? 0;
-    await vi.waitUntil(() => (processes.reports.at(-1)?.index ?? 0) >= last, PATIENCE_MS);
-    await Promise.all([...processes.groups.values()].map((group) => group.stop(PATIENCE_MS)));
+    await vi.waitUntil(() => (processes.reports.at(-1)?.index ?? 0) >= last, LONG_TIMEOUT_MS);
+    await Promise.all([...processes.groups.values()].map((group) => group.stop(LONG_TIMEOUT_MS)));
 
     const { reports, problems, files } = processes;
     process.stdout.write(

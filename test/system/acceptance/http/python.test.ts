@@ -1,7 +1,7 @@
 /** Runs the Python programs of the guide. */
 
 import { expect, test, vi } from "vitest";
-import { PATIENCE_MS } from "../../../tools/cli/support.ts";
+import { LONG_TIMEOUT_MS } from "../../../tools/cli/support.ts";
 import { preparePython, python, startStore, type Store } from "./support.ts";
 
 const TTL_MS = 3000;
@@ -48,7 +48,7 @@ test("the Python lock waits for a holder in Node, and the next holder in Node wa
   const program = python("lock.py");
   await vi.waitFor(async () => {
     expect(await client.listLocks()).toHaveLength(2);
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   expect(program.output).toBe("");
 
   await first.release();

@@ -8,7 +8,7 @@ import { freeBasePort } from "../../../../src/tools/cli/local-cluster/cluster.ts
 import type { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import {
-  PATIENCE_MS,
+  LONG_TIMEOUT_MS,
   Program,
   runningCluster,
   temporaryFolder,
@@ -63,7 +63,7 @@ export async function startStore(count: number, { hasToken = true } = {}): Promi
   const folder = await temporaryFolder();
   const cluster = await runningCluster(folder, TIMING);
   onTestFinished(() => cluster.stop());
-  const client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: 3 * PATIENCE_MS });
+  const client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: 3 * LONG_TIMEOUT_MS });
   onTestFinished(() => client.close());
   const file = join(folder, "token");
   writeFileSync(file, TOKEN, { mode: 0o600 });

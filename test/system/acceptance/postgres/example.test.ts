@@ -9,7 +9,7 @@ import { Client } from "../../../../src/store/client/client.ts";
 import { postgresSource, twoPhase } from "../../../../src/store/two-phase/index.ts";
 import {
   freePorts,
-  PATIENCE_MS,
+  LONG_TIMEOUT_MS,
   quorate,
   startMember,
   temporaryFolder,
@@ -56,7 +56,7 @@ test("the example moves money in both databases or in neither, and finishes the 
   expect(await balances()).toEqual([400, 600]);
 
   // Another process loses its connection to the second database after the decision.
-  await using client = Client.connect({ endpoints: [address], timeoutMs: PATIENCE_MS });
+  await using client = Client.connect({ endpoints: [address], timeoutMs: LONG_TIMEOUT_MS });
   const lost = { ...postgresSource(west.pool()), commit: () => Promise.reject(new Error("lost")) };
   await twoPhase(client, "transfers", { east: postgresSource(east.pool()), west: lost }).run(
     async (tx) => {
@@ -67,7 +67,7 @@ test("the example moves money in both databases or in neither, and finishes the 
   const listed = async () => (await quorate("two-phase", "--endpoints", address)).stdout;
   expect(await listed()).toMatch(/^transfers .* west +east /m);
   const recovery = startExample(env);
-  await expect.poll(listed, { timeout: PATIENCE_MS }).toMatch("are finished");
+  await expect.poll(listed, { timeout: LONG_TIMEOUT_MS }).toMatch("are finished");
   recovery.child.kill("SIGINT");
 
   expect(await recovery.ended).toEqual({ code: 0, output: "" });

@@ -7,7 +7,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { postgresSource } from "../../../../src/store/two-phase/index.ts";
 import { PostgresServer, startPostgres } from "./server.ts";
 
-const PATIENCE_MS = 30_000;
+const LONG_TIMEOUT_MS = 30_000;
 const never = new AbortController().signal;
 const increment = (db: PoolClient) => db.query("update counter set n = n + 1");
 const hang = (db: PoolClient) => increment(db).then(() => new Promise(() => undefined));
@@ -34,7 +34,7 @@ async function database(config: PoolConfig = {}, host = server) {
     vi.waitFor(async () => {
       const text = `select pid from pg_stat_activity where datname = '${name}' and wait_event_type = 'Lock'`;
       expect(await column(text)).toHaveLength(expected);
-    }, PATIENCE_MS);
+    }, LONG_TIMEOUT_MS);
   return { name, pool, source: postgresSource(pool), column, count, untilWaiting };
 }
 
@@ -234,7 +234,7 @@ test("two-phase rule 13: the outcome is unknown if a commit is in flight when th
 
   expect(await error).toMatchObject({ outcome: "unknown" });
   await source.abort("a");
-  await vi.waitFor(async () => expect(await count()).toBe(7), PATIENCE_MS);
+  await vi.waitFor(async () => expect(await count()).toBe(7), LONG_TIMEOUT_MS);
 });
 
 test("two-phase rule 13: a harmless statement in flight leaves no doubt, also if it was queued", async () => {
@@ -432,7 +432,7 @@ test("an aborted prepare rejects at once, whether it waits for a row or for a co
   stop.abort("enough");
 
   expect(await results).toMatchObject([{ reason: "enough" }, { reason: "enough" }]);
-  await vi.waitFor(() => expect(pool.totalCount).toBe(0), PATIENCE_MS);
+  await vi.waitFor(() => expect(pool.totalCount).toBe(0), LONG_TIMEOUT_MS);
   await source.commit("a");
   await source.prepare("d", increment, never);
   expect([await source.prepared(), await count()]).toEqual([["d"], 1]);
@@ -461,7 +461,7 @@ test("a server that hangs gets a limited number of requests, and all calls rejec
     const results = Promise.allSettled(
       Array.from({ length: 20 }, () => source.commit("a", stop.signal)),
     );
-    await vi.waitFor(() => expect(pool.totalCount).toBe(2), PATIENCE_MS);
+    await vi.waitFor(() => expect(pool.totalCount).toBe(2), LONG_TIMEOUT_MS);
     stop.abort("late");
 
     const timedOut = { reason: "late" };

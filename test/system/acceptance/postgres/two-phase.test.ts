@@ -31,7 +31,7 @@ const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 
 const PROGRAM = fileURLToPath(new URL("coordinator.mjs", import.meta.url));
 /** Maximum duration of each wait, also on a busy machine. */
-const PATIENCE_MS = 60_000;
+const LONG_TIMEOUT_MS = 60_000;
 const ACCOUNTS = Array.from({ length: 100 }, (_, id) => id);
 
 /** The places at which a coordinator can stop. At "beginning" and "deciding", its command to the store is in flight. */
@@ -75,9 +75,11 @@ class Coordinator {
   async stopAt(step: Step): Promise<void> {
     if (this.#child === undefined) this.#start(step);
     else this.#child.send(step);
-    await once(this.#events, step, { signal: AbortSignal.timeout(PATIENCE_MS) }).catch((cause) => {
-      throw new Error(`no transfer reaches "${step}"`, { cause });
-    });
+    await once(this.#events, step, { signal: AbortSignal.timeout(LONG_TIMEOUT_MS) }).catch(
+      (cause) => {
+        throw new Error(`no transfer reaches "${step}"`, { cause });
+      },
+    );
   }
 
   resume(): void {
@@ -128,7 +130,7 @@ class Bank {
   constructor(cluster: LocalCluster, servers: Bank["servers"]) {
     this.cluster = cluster;
     this.servers = servers;
-    this.client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: PATIENCE_MS });
+    this.client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: LONG_TIMEOUT_MS });
     onTestFinished(() => this.client.close());
   }
 
@@ -162,7 +164,7 @@ async function audit(bank: Bank): Promise<number> {
       [],
     );
     expect(await bank.inBoth("select gid from pg_prepared_xacts")).toEqual([[], []]);
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
   const [from = new Set(), to = new Set()] = (await bank.inBoth("select id from transfers")).map(
     (ids) => new Set(ids),
   );
@@ -194,12 +196,12 @@ const pause: Fault = async (coordinator) => {
 function faultsOf({ cluster, servers }: Bank, random: () => number): readonly (readonly Fault[])[] {
   const downtime = () => delay(longMs > 0 ? 2 * TIMEOUT_MS * random() ** 2 : 0);
   const killLeader: Fault = async (coordinator) => {
-    const { id, term } = await cluster.leaderAfter(0, PATIENCE_MS);
+    const { id, term } = await cluster.leaderAfter(0, LONG_TIMEOUT_MS);
     await cluster.member(id).kill();
     coordinator.resume();
     await downtime();
     await cluster.launch(id);
-    await cluster.leaderAfter(term, PATIENCE_MS);
+    await cluster.leaderAfter(term, LONG_TIMEOUT_MS);
   };
   const killServers = servers.map((server): Fault => async (coordinator) => {
     await server.kill();
@@ -212,7 +214,7 @@ function faultsOf({ cluster, servers }: Bank, random: () => number): readonly (r
 
 test(
   `each transfer is in both databases or in none, although each fault hits every step (seed ${seed})`,
-  { timeout: 5 * PATIENCE_MS + longMs },
+  { timeout: 5 * LONG_TIMEOUT_MS + longMs },
   async () => {
     const bank = await Bank.start();
     const options = { timeoutMs: TIMEOUT_MS, intervalMs: INTERVAL_MS, accounts: ACCOUNTS };
@@ -279,7 +281,7 @@ test("after a backup is restored, recovery leaves a change of the old cluster pr
   const file = join(folder, "backup");
   const endpoints = bank.cluster.endpoints.join();
   expect(await quorate("backup", file, "--endpoints", endpoints)).toMatchObject({ code: 0 });
-  const coordinator = new Coordinator(bank, { timeoutMs: PATIENCE_MS, accounts: ACCOUNTS });
+  const coordinator = new Coordinator(bank, { timeoutMs: LONG_TIMEOUT_MS, accounts: ACCOUNTS });
   await coordinator.stopAt("one committed");
   await coordinator.kill();
   await bank.cluster.stop();
@@ -304,7 +306,7 @@ test("after a backup is restored, recovery leaves a change of the old cluster pr
   bank.recover(INTERVAL_MS, client);
 
   const pattern = /COMMIT PREPARED '[^']+'/;
-  await vi.waitFor(() => expect(warnings.join()).toMatch(pattern), PATIENCE_MS);
+  await vi.waitFor(() => expect(warnings.join()).toMatch(pattern), LONG_TIMEOUT_MS);
   await client.close();
   const count = "select count(*)::int from transfers";
   expect(await bank.inBoth(count)).toEqual([[1], [0]]);

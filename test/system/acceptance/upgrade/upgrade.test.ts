@@ -17,7 +17,7 @@ import { newCalls, writeNextBuild } from "./next-build.ts";
 import { Repeated } from "./repeated.ts";
 
 const TIMEOUT_MS = 10 * 60_000;
-const PATIENT = { timeout: 60_000, interval: 50 };
+const LONG_TIMEOUT = { timeout: 60_000, interval: 50 };
 const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined };
 
 /** The names and types of `bank.mjs`. Clients run none of its code. */
@@ -33,7 +33,12 @@ beforeAll(() => writeNextBuild(builds.new));
 afterAll(() => rmSync(builds.new, { recursive: true }));
 
 async function clientOf(version: Version, endpoints: readonly string[]): Promise<Client> {
-  const options = { endpoints, timeoutMs: PATIENT.timeout, leaseTtlMs: 20_000, logger: SILENT };
+  const options = {
+    endpoints,
+    timeoutMs: LONG_TIMEOUT.timeout,
+    leaseTtlMs: 20_000,
+    logger: SILENT,
+  };
   const client = (await clientsOf(builds[version]))(options);
   onTestFinished(() => client.close());
   return client;
@@ -52,7 +57,9 @@ async function checkData(client: Client): Promise<void> {
   expect(await client.use(bank).balance("ann")).toBe(1);
   expect(await client.listSchedules()).toMatchObject([{ name: "tick" }]);
   void client.queue("later").work(({ data }) => data);
-  expect(await client.queue("later").result("waiting", { timeoutMs: PATIENT.timeout })).toBe("now");
+  expect(await client.queue("later").result("waiting", { timeoutMs: LONG_TIMEOUT.timeout })).toBe(
+    "now",
+  );
 }
 
 /** Clients of both builds that use keys, a machine, a lock and a queue. Any error of a call fails the test. */
@@ -110,8 +117,8 @@ async function effectsOf(client: Client): Promise<Map<string, unknown>> {
 async function checkJobs(client: Client, ids: readonly string[]): Promise<void> {
   const done = async () => [...(await effectsOf(client)).keys()];
   const ticks = async () => (await done()).filter((id) => id.startsWith("tick/")).length;
-  await expect.poll(ticks, PATIENT).toBeGreaterThan(await ticks());
-  await expect.poll(done, PATIENT).toEqual(expect.arrayContaining([...ids]));
+  await expect.poll(ticks, LONG_TIMEOUT).toBeGreaterThan(await ticks());
+  await expect.poll(done, LONG_TIMEOUT).toEqual(expect.arrayContaining([...ids]));
   expect(new Set((await effectsOf(client)).values())).toEqual(new Set([1]));
 }
 
@@ -129,7 +136,7 @@ async function checkRefusals(deployment: Deployment, client: Client): Promise<vo
     const expected = signal === "SIGKILL" ? { ...before, guard: expect.any(String) } : before;
     expect(await contentOf(join(deployment.folder, id))).toEqual(expected);
     void deployment.start(id, "new");
-    await expect.poll(results, PATIENT).toEqual(IDS.map(() => "equal"));
+    await expect.poll(results, LONG_TIMEOUT).toEqual(IDS.map(() => "equal"));
   }
 }
 
@@ -173,7 +180,9 @@ test(
         await deployment.end(id, signal);
         await load.step();
         void deployment.start(id, version);
-        await expect.poll(() => client.transferLeadership(id).then(() => id), PATIENT).toBe(id);
+        await expect
+          .poll(() => client.transferLeadership(id).then(() => id), LONG_TIMEOUT)
+          .toBe(id);
         await load.step();
       }
     }
@@ -194,7 +203,8 @@ test(
         });
     }
     await replace("n2", "new", "SIGTERM");
-    for (const call of calls) await expect.poll(() => call().then(() => true), PATIENT).toBe(true);
+    for (const call of calls)
+      await expect.poll(() => call().then(() => true), LONG_TIMEOUT).toBe(true);
     await load.step();
     await load.end();
 
@@ -232,6 +242,6 @@ test("the new build restores a backup of the old one, and raises its format vers
   const client = await clientOf("new", [address]);
   await checkData(client);
   for (const call of await newCalls(builds.new, client, "sum"))
-    await expect.poll(() => call().then(() => true), PATIENT).toBe(true);
+    await expect.poll(() => call().then(() => true), LONG_TIMEOUT).toBe(true);
   expect((await client.get("sum")).value).toBe(9);
 });

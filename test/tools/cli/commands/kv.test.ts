@@ -16,7 +16,7 @@ import {
   endpointsFrom,
   freePorts,
   Member,
-  PATIENCE_MS,
+  LONG_TIMEOUT_MS,
   Program,
   quorate,
   untilLed,
@@ -129,7 +129,9 @@ test("kv cas writes only if the expectation holds, and otherwise prints the curr
 test("kv cas writes a key that expires with --ttl", async () => {
   const take = ["cas", "turn", "me", "--expect-absent", "--ttl", "100"];
   expect(await kv(...take)).toMatchObject({ code: 0 });
-  await expect.poll(async () => (await kv("get", "turn")).code, { timeout: PATIENCE_MS }).toBe(1);
+  await expect
+    .poll(async () => (await kv("get", "turn")).code, { timeout: LONG_TIMEOUT_MS })
+    .toBe(1);
 });
 
 test("kv range prints the keys between its bounds in order @slow", async () => {
@@ -329,7 +331,7 @@ describe("quorate jobs", () => {
     await queue.enqueue({}, { id: "a", key: "k" });
     await vi.waitFor(async () => {
       expect((await jobs("list", "trips")).stdout).toContain("running");
-    }, PATIENCE_MS);
+    }, LONG_TIMEOUT_MS);
     await queue.enqueue({}, { id: "b", delayMs: 90_000 });
     await queue.enqueue({}, { id: "c", at: new Date("2100-01-01") });
     await queue.enqueue({}, { id: "d" });
@@ -390,7 +392,7 @@ describe("quorate jobs", () => {
     await queue.enqueue(null, { id: "a" });
     const listed = async () => (await jobs("list", "orders")).stdout;
     await expect
-      .poll(listed, { timeout: PATIENCE_MS })
+      .poll(listed, { timeout: LONG_TIMEOUT_MS })
       .toMatch(/delayed for \d+ m?s by receive "paid"/);
     const send = (...args: readonly string[]) => jobs("send", "orders", "a", "paid", ...args);
 
@@ -508,7 +510,7 @@ describe("quorate schedules", () => {
     await client.schedule("yearly", { cron: "0 12 24 12 *", timeZone: "Asia/Tokyo", queue: "q" });
     await vi.waitFor(async () => {
       expect((await schedules()).stdout).toMatch(/ \d{4}-12-24T03:00Z +-\n$/);
-    }, PATIENCE_MS);
+    }, LONG_TIMEOUT_MS);
     const [headings, line] = (await schedules()).stdout.split("\n");
     expect(headings).toMatch(/^SCHEDULE +CRON +TIME ZONE +QUEUE +LAST +NEXT +SKIPPED$/);
     expect(line).toMatch(/^yearly +0 12 24 12 \* +Asia\/Tokyo +q +- +\d{4}-12-24T03:00Z +-$/);
@@ -525,7 +527,7 @@ test("every member answers a local read on its own @slow", async () => {
   const { index } = (await json("put", "everywhere", "yes")) as { index: number };
   for (const endpoint of addresses.values()) {
     await expect
-      .poll(async () => await appliedAt(endpoint), { timeout: PATIENCE_MS })
+      .poll(async () => await appliedAt(endpoint), { timeout: LONG_TIMEOUT_MS })
       .toBeGreaterThanOrEqual(index);
     const { stdout } = await quorate("kv", "get", "everywhere", "--local", "--endpoints", endpoint);
     expect(stdout).toBe("yes\n");

@@ -8,7 +8,7 @@ import { defineMachine, table } from "../../../../src/index.ts";
 import { Client, partsOf } from "../../../../src/store/client/client.ts";
 import { describeRollout } from "../../../../src/tools/dashboard/rollout.ts";
 import { start, threeMembers } from "../../../store/embed/members.ts";
-import { freePorts, PATIENCE_MS, quorate, temporaryFolder } from "../support.ts";
+import { freePorts, LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../support.ts";
 
 const shop = defineMachine("shop", { tables: { users: table<number>() } });
 const renamed = defineMachine("shop", { tables: { members: table<number>() } });
@@ -20,14 +20,14 @@ test("an operator sees why an instance is held, accepts it, and promotes its rel
   const release = (...args: string[]) => quorate("release", ...args, "--endpoints", addressOf(1));
   const db = await start({ ...optionsOf(1), peers, machines: [shop] });
   const old = await start({ ...optionsOf(2), peers, machines: [shop] });
-  await db.table(shop, "users").put("ann", 1, { timeoutMs: PATIENCE_MS });
+  await db.table(shop, "users").put("ann", 1, { timeoutMs: LONG_TIMEOUT_MS });
   await old.close();
 
   const next = await start({ ...optionsOf(2), peers, machines: [renamed] });
 
   await vi.waitFor(
     async () => expect((await release()).stdout).toMatch(/no +shop +n2 \(held\)[^]*storedAs/),
-    PATIENCE_MS,
+    LONG_TIMEOUT_MS,
   );
   expect((await describeRollout(db)).remarks.join()).toContain(ADVICE);
   // Workers name their release with this id.
@@ -67,7 +67,7 @@ const heldAs = (db: Client) =>
   vi.waitUntil(async () => {
     const all = await db.listReleases();
     return all.at(-1)?.instances[0]?.state === "held" && all;
-  }, PATIENCE_MS);
+  }, LONG_TIMEOUT_MS);
 
 test("accept stops if a finding appears that the operator has not seen", async () => {
   const data = await temporaryFolder();

@@ -11,7 +11,7 @@ import { FakeSource, Gate, refuse } from "../../../store/support/fake-source.ts"
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../../support/chromium.ts";
 import {
   freePorts,
-  PATIENCE_MS,
+  LONG_TIMEOUT_MS,
   Program,
   quorate,
   startMember,
@@ -51,7 +51,7 @@ async function startShop() {
   const older = await order(600_000);
   const gate = new Gate();
   orders.run(gate.wait).catch(() => undefined);
-  await expect.poll(() => gate.isReached, { timeout: PATIENCE_MS }).toBe(true);
+  await expect.poll(() => gate.isReached, { timeout: LONG_TIMEOUT_MS }).toBe(true);
   return {
     address,
     client,
@@ -62,7 +62,7 @@ async function startShop() {
     recover: async (): Promise<void> => {
       stock.before = {};
       void orders.recover();
-      await expect.poll(() => listTwoPhase(client), { timeout: PATIENCE_MS }).toEqual([]);
+      await expect.poll(() => listTwoPhase(client), { timeout: LONG_TIMEOUT_MS }).toEqual([]);
     },
   };
 }
@@ -129,7 +129,7 @@ test("the page shows the transactions that wait for a source, until they are fin
   const browser = await chromium.launch(CHROMIUM_OPTIONS);
   onTestFinished(() => browser.close());
   const page = await browser.newPage();
-  page.setDefaultTimeout(PATIENCE_MS);
+  page.setDefaultTimeout(LONG_TIMEOUT_MS);
 
   await page.goto(link);
 

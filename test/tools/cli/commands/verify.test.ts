@@ -11,7 +11,14 @@ import type { Verification } from "../../../../src/raft/interfaces/verification.
 import { Client } from "../../../../src/store/client/client.ts";
 import { MemberClient } from "../../../../src/raft/client/index.ts";
 import { readBackup } from "../../../../src/raft/storage/backup-file.ts";
-import { freePorts, PATIENCE_MS, PROGRAM, QUICK, quorate, temporaryFolder } from "../support.ts";
+import {
+  freePorts,
+  LONG_TIMEOUT_MS,
+  PROGRAM,
+  QUICK,
+  quorate,
+  temporaryFolder,
+} from "../support.ts";
 import { makeLeader } from "../../../support/leadership.ts";
 
 const KEYS = Array.from({ length: 2000 }, (_, at) => `user/${String(at).padStart(4, "0")}`);
@@ -27,7 +34,7 @@ async function loadedCluster(...nodeArguments: readonly string[]) {
   });
   onTestFinished(() => cluster.stop());
   await cluster.start();
-  const client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: PATIENCE_MS });
+  const client = Client.connect({ endpoints: cluster.endpoints, timeoutMs: LONG_TIMEOUT_MS });
   onTestFinished(() => client.close());
   await Promise.all(KEYS.map((key) => client.put(key, key.length)));
   let [count, isLoaded] = [0, true];
@@ -42,7 +49,7 @@ async function loadedCluster(...nodeArguments: readonly string[]) {
   const endLoad = (): Promise<void> => ((isLoaded = false), load);
   onTestFinished(() => endLoad().catch(() => undefined));
   const run = (...args: readonly string[]) =>
-    quorate(...args, "--endpoints", cluster.endpoints.join(), "--timeout", String(PATIENCE_MS));
+    quorate(...args, "--endpoints", cluster.endpoints.join(), "--timeout", String(LONG_TIMEOUT_MS));
   /** Stops n2, lets `change` work on the folder of its LevelDB, starts it again, and begins the load. */
   const tamper = async (change: (path: string) => Promise<void>): Promise<void> => {
     await cluster.member("n2").stop();
@@ -55,7 +62,7 @@ async function loadedCluster(...nodeArguments: readonly string[]) {
   const untilQuarantine = (): Promise<void> =>
     vi.waitFor(
       async () => expect((await run("status")).stdout).toContain("n2 answers no clients"),
-      PATIENCE_MS,
+      LONG_TIMEOUT_MS,
     );
   return { folder, cluster, client, run, tamper, untilQuarantine, endLoad };
 }

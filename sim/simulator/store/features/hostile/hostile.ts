@@ -52,7 +52,7 @@ const REQUESTS = 80;
 const MAX_COMMAND_BYTES = 40_000;
 
 /** Time in milliseconds after which a request counts as lost after the faults. */
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 
 const HOST = "hostile";
 const NAMES = ["http", "http", "", ...HOSTILE_CALLERS.map(({ name }) => name)];
@@ -131,7 +131,7 @@ async function* visit(
   const caller = HOSTILE_CALLERS[who] as Caller;
   const scope = new Scope(process.clock);
   try {
-    const send = await dial(process, caller, isCalm ? PATIENCE_MS : 1000, scope);
+    const send = await dial(process, caller, isCalm ? TIMEOUT_MS : 1000, scope);
     const sessionKey = BigInt(who + 1);
     const opened = await send({ type: "propose", command: { type: "open", sessionKey } });
     if (opened.type !== "done") return undefined;

@@ -5,7 +5,7 @@
 
 import { isRaftError, messageOf } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
-import { impatience } from "./impatience.ts";
+import { timeouts } from "./timeouts.ts";
 import {
   cronHandlers,
   cronJobs,
@@ -48,7 +48,7 @@ const TOURS = Object.entries({
   waitingJobs,
   runningJobs,
   cronJobs,
-  impatience,
+  timeouts,
   manyQueues,
   lifetimes,
   callbacks,

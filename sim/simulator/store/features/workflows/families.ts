@@ -118,7 +118,7 @@ async function parent(process: Process, round: number, flow: Flow): Promise<unkn
       note(broken("child-added-once", `gets ${String(result)} in ${label}`));
   };
   const fails = plot === "fail" && round === 2;
-  const failing = fails ? flow.sleep("patience", 300).then(() => flow.fail("enough")) : undefined;
+  const failing = fails ? flow.sleep("deadline", 300).then(() => flow.fail("enough")) : undefined;
   const children = [add("quick"), add("slow")];
   const first = Promise.race(children).then(() => {
     if (round !== family.badRound) return;

@@ -32,7 +32,7 @@ export const PLOTS = [
 const BOOKINGS = ["flight", "hotel", "car"];
 
 /** The durations in milliseconds of the waits that have one. */
-const WAITS: Readonly<Record<string, number>> = { patience: 100, haste: 95, go: 200 };
+const WAITS: Readonly<Record<string, number>> = { deadline: 100, haste: 95, go: 200 };
 
 /** A clean-up step begins with this many pauses. The number must exceed `maxAttempts`. */
 const POLLS = 4;
@@ -120,7 +120,7 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
   };
 
   const both = [book("flight"), book("hotel")];
-  const sleeps = ["patience", "haste"].map((name) =>
+  const sleeps = ["deadline", "haste"].map((name) =>
     flow.sleep(name, WAITS[name] ?? 0).then(() => name),
   );
   see("the winner", await Promise.race([...both, ...sleeps]));

@@ -6,7 +6,7 @@ import { Scope } from "../../../../../src/raft/util/scope.ts";
 import { shop } from "./machine.ts";
 import { expect, failureOf, itemsOf, MONTH_MS, type Tour } from "./tour.ts";
 
-export const impatience: Tour = async ({ store, clock, rng }, name, signal) => {
+export const timeouts: Tour = async ({ store, clock, rng }, name, signal) => {
   const [rows, queue] = [store.table<number>(name), store.queue<number>(name)];
   const keys = ["a", "b", "c", "d", "e", "f"];
   const stateOf = async (): Promise<unknown> => [
