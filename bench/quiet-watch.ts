@@ -29,7 +29,7 @@ export class QuietWatch {
     this.measured(othersCores(begin, busyness(own), durationMs));
   }
 
-  /** Notes the cores that other programs used during a measurement, and measures the disk. */
+  /** Records the cores that other programs used during a measurement, and measures the disk. */
   measured(cores: number | undefined): void {
     if (cores !== undefined) this.#others.push(Math.min(1, cores / availableParallelism()));
     this.#syncs.push(syncTimeMs(9));

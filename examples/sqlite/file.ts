@@ -38,7 +38,7 @@ export class SqliteFile {
         PRAGMA cache_spill = OFF; PRAGMA temp_store = MEMORY; PRAGMA foreign_keys = ON;
         BEGIN;
         CREATE TABLE IF NOT EXISTS _raft_index (id INTEGER PRIMARY KEY, log_index INTEGER);
-        CREATE TABLE IF NOT EXISTS _raft_notes (key TEXT PRIMARY KEY, bytes BLOB) WITHOUT ROWID`);
+        CREATE TABLE IF NOT EXISTS _raft_metadata (key TEXT PRIMARY KEY, bytes BLOB) WITHOUT ROWID`);
       this.commit();
       this.#descriptor = openSync(path, "r");
     } catch (error) {

@@ -19,7 +19,7 @@ import {
 import { rm } from "node:fs/promises";
 import { basename, dirname, join } from "node:path";
 import Database from "better-sqlite3";
-import type { DurableState, Note, NoteChange } from "quorate/raft";
+import type { DurableState, MetadataEntry, MetadataChange } from "quorate/raft";
 import { SqliteFile } from "./file.ts";
 
 /** Estimate of the memory that a changed row needs until the next flush. Rows often share a page of 4 KiB. */
@@ -68,13 +68,13 @@ export class SqliteState implements DurableState {
   }
 
   /** Commits before its first `await`, so that no later command becomes a part of this flush. */
-  async flush(index: number, notes: readonly NoteChange[]): Promise<void> {
+  async flush(index: number, metadata: readonly MetadataChange[]): Promise<void> {
     const { file } = this;
     try {
       file.sql("REPLACE INTO _raft_index VALUES (1, ?)").run(index);
-      for (const [key, bytes] of notes) {
-        if (bytes === undefined) file.sql("DELETE FROM _raft_notes WHERE key = ?").run(key);
-        else file.sql("REPLACE INTO _raft_notes VALUES (?, ?)").run(key, bytes);
+      for (const [key, bytes] of metadata) {
+        if (bytes === undefined) file.sql("DELETE FROM _raft_metadata WHERE key = ?").run(key);
+        else file.sql("REPLACE INTO _raft_metadata VALUES (?, ?)").run(key, bytes);
       }
       file.commit();
     } catch (error) {
@@ -95,8 +95,8 @@ export class SqliteState implements DurableState {
     if (former !== undefined) await rm(join(this.#folder, former), { recursive: true });
   }
 
-  readNotes(): Note[] {
-    return this.file.sql("SELECT key, bytes FROM _raft_notes").raw().all() as Note[];
+  readMetadata(): MetadataEntry[] {
+    return this.file.sql("SELECT key, bytes FROM _raft_metadata").raw().all() as MetadataEntry[];
   }
 
   unflushedBytes(commandBytes: number): number {

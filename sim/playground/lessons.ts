@@ -384,7 +384,7 @@ const members: Lesson = {
       has(n4, { lastIndex: 0 }),
     ],
     [
-      "First the leader notes the request in entry 3, and sends the log to the new nodes. They are learners without a vote, so they cannot slow the cluster down.",
+      "First the leader records the request in entry 3, and sends the log to the new nodes. They are learners without a vote, so they cannot slow the cluster down.",
       stores([n4, n5], 3, 2),
     ],
     [

@@ -49,8 +49,8 @@ export type { StoreReader } from "./tables/records.ts";
 // The steps with which `replicate` runs a member in a service.
 export { STATE, verifyFormat } from "./service/data-folder.ts";
 export { withIdentity } from "./service/identity.ts";
-export { keepNote, logStart, SharedFolder } from "./service/notes.ts";
-export type { MemberNote } from "./service/notes.ts";
+export { keepMemberInfo, logStart, SharedFolder } from "./service/member-info.ts";
+export type { MemberInfo } from "./service/member-info.ts";
 export { limitOfClose, serviceSettingsOf } from "./service/options.ts";
 export type { ServiceSettings } from "./service/options.ts";
 export { prepareFolder } from "./service/prepare-folder.ts";

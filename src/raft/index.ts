@@ -27,8 +27,8 @@ export type { Answered, Applied } from "./interfaces/results.ts";
 export type {
   AppliedCommand,
   DurableState,
-  Note,
-  NoteChange,
+  MetadataEntry,
+  MetadataChange,
   FullDiskAdvice,
   LeaderTask,
   LedCluster,

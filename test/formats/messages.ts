@@ -197,7 +197,7 @@ const status: Required<RemoteStatus> = {
   disk: { usedBytes: 5, freeBytes: 6, reserveBytes: 8, roomBytes: -9 },
   space: "full",
   verification,
-  note: "a note",
+  remark: "a remark",
 };
 
 /** The names are in the recordings, so they must not change. */

@@ -11,7 +11,7 @@ export interface StateDisk {
         readonly storeId: string;
         readonly index: number;
         readonly commands: string[];
-        readonly notes?: ReadonlyMap<string, Uint8Array>;
+        readonly metadata?: ReadonlyMap<string, Uint8Array>;
       }
     | undefined;
 }
@@ -51,7 +51,7 @@ export class DurableJournal extends Journal {
         this.commands.push(...(own()?.commands ?? []));
         return own()?.index ?? 0;
       },
-      readNotes: () => own()?.notes ?? [],
+      readMetadata: () => own()?.metadata ?? [],
       flush: async (index, changes) => {
         if (this.#isFlushing) throw new Error("two flushes run at once");
         this.#needsFlush = false;
@@ -65,12 +65,12 @@ export class DurableJournal extends Journal {
           this.#isFlushing = false;
         }
         this.#flushed = Math.max(this.#flushed, count);
-        const notes = new Map(own()?.notes);
+        const metadata = new Map(own()?.metadata);
         for (const [key, bytes] of changes) {
-          if (bytes === undefined) notes.delete(key);
-          else notes.set(key, bytes);
+          if (bytes === undefined) metadata.delete(key);
+          else metadata.set(key, bytes);
         }
-        disk.saved = { storeId, index, commands, notes };
+        disk.saved = { storeId, index, commands, metadata };
         await options.onFlush?.("is written", index);
       },
       close: async () => {

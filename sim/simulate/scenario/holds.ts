@@ -25,7 +25,7 @@ export class Holds {
       if (held === undefined) return false;
       const { from, to, message } = packet;
       if (!held.some((each) => each.packet.to === to))
-        this.#note(to, `a hold begins with the message ${message.type} from ${idOf(from)}`);
+        this.#record(to, `a hold begins with the message ${message.type} from ${idOf(from)}`);
       if (held.length < MAX_HELD) held.push({ packet, deliver });
       else simulation.network.hooks.onLose(packet, "capacity");
       return true;
@@ -42,7 +42,7 @@ export class Holds {
     if (!this.#open.delete(hold)) throwIfInvalid(["this hold has ended: call cluster.hold again"]);
     for (const to of new Set(hold.held.map(({ packet }) => packet.to))) {
       const { length } = hold.held.filter(({ packet }) => packet.to === to);
-      this.#note(to, `the network ${verb} ${plural(length, "held message")}`);
+      this.#record(to, `the network ${verb} ${plural(length, "held message")}`);
     }
     for (const { packet, deliver } of hold.held) {
       if (verb === "delivers") deliver();
@@ -54,7 +54,7 @@ export class Holds {
     for (const hold of this.#open) this.end(hold, "delivers");
   }
 
-  #note(node: number, text: string): void {
+  #record(node: number, text: string): void {
     this.#simulation.recorder.emit({ type: "operator", node, text });
   }
 }

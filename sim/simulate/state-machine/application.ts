@@ -73,15 +73,15 @@ export class CustomApplication implements Application<CustomOperation> {
     const [inner, supervised] = [innerOf(machine), machine.extension?.supervised];
     if (inner !== undefined) this.definitionChecks.watch(inner);
     if (supervised !== undefined) {
-      supervised.decide = this.#noted(supervised.decide.bind(supervised));
-      supervised.whileLeading = this.#noted(supervised.whileLeading.bind(supervised));
+      supervised.decide = this.#recorded(supervised.decide.bind(supervised));
+      supervised.whileLeading = this.#recorded(supervised.whileLeading.bind(supervised));
     }
     this.#machines.set(slot, machine);
     return {
       stateMachine: machine,
       whileLeading:
         whileLeading &&
-        this.#noted((cluster) => {
+        this.#recorded((cluster) => {
           const command = whileLeading(cluster, machine);
           return command instanceof Uint8Array ? payloadOf(machine, command) : command;
         }),
@@ -148,7 +148,9 @@ export class CustomApplication implements Application<CustomOperation> {
   }
 
   /** Wraps a function whose commands the leader proposes, so that the checks expect them in the log. */
-  #noted<Given extends unknown[]>(task: (...given: Given) => Uint8Array | undefined): typeof task {
+  #recorded<Given extends unknown[]>(
+    task: (...given: Given) => Uint8Array | undefined,
+  ): typeof task {
     return (...given) => {
       const command = task(...given);
       if (command instanceof Uint8Array) this.#clients?.onLeaderCommand(command);

@@ -39,7 +39,7 @@ export class ClientChecks {
     this.#atStart.set(id, this.#acknowledged);
   }
 
-  /** Notes the payload that a member has made of a proposal. Earlier attempts of this proposal were rejected. */
+  /** Records the payload that a member has made of a proposal. Earlier attempts of this proposal were rejected. */
   onReceived(request: Request, payload: Uint8Array): void {
     const [earlier, copies] = [this.#received.get(request), this.#copiesOf(payload)];
     if (earlier !== undefined) earlier.proposed -= 1;
@@ -47,7 +47,7 @@ export class ClientChecks {
     this.#received.set(request, copies);
   }
 
-  /** Notes a command that a leader proposes by itself. */
+  /** Records a command that a leader proposes by itself. */
   onLeaderCommand(command: Uint8Array): void {
     this.#copiesOf(command).proposed += 1;
   }

@@ -56,7 +56,7 @@ export class ReleaseCheck {
     return this.#old.version;
   }
 
-  /** Notes the caller's input for a command that the old version has parsed. */
+  /** Records the caller's input for a command that the old version has parsed. */
   onParsed(name: string, input: unknown, line: string): void {
     if (isKept(this.#definition, name)) this.#calls.set(line, new NamedCall(name, input));
   }

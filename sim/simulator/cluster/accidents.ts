@@ -109,12 +109,12 @@ export class Accidents {
     const sickness = rng.pick(["full", "all full", "hanging disk", "large packets"] as const);
     const sick = sickness === "all full" ? platform.instances : [rng.pick(await this.#voters())];
     const cures = sick.map(({ slot, disk }) => {
-      this.#note(slot, `falls sick: ${sickness}`);
+      this.#record(slot, `falls sick: ${sickness}`);
       if (sickness === "large packets") return limitSize(simulation, slot, SMALL_BYTES).end;
       if (sickness === "hanging disk")
         disk.device.stalledUntilUs = simulation.scheduler.nowUs + 1e9;
       else disk.device.level = "full";
-      if (disk.device.level === "full") simulation.excuses.note("quota");
+      if (disk.device.level === "full") simulation.excuses.record("quota");
       return () => disk.heal();
     });
     if (sickness === "all full") {
@@ -175,12 +175,12 @@ export class Accidents {
   }
 
   #terminate(process: SimProcess, onStopped: () => void): void {
-    this.#note(process.slot, "is told to stop");
+    this.#record(process.slot, "is told to stop");
     void this.#platform.terminate(process, onStopped);
   }
 
   #delete(process: SimProcess): void {
-    if (!process.isLost) this.#note(process.slot, "is deleted with its disk");
+    if (!process.isLost) this.#record(process.slot, "is deleted with its disk");
     this.#platform.destroy(process);
   }
 
@@ -236,7 +236,7 @@ export class Accidents {
     return isDone();
   }
 
-  #note(node: number, text: string): void {
+  #record(node: number, text: string): void {
     this.#simulation.recorder.emit({ type: "operator", node, text });
   }
 

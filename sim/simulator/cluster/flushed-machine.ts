@@ -37,11 +37,11 @@ export function readingFlushedState<Result, Query, Answer>(
     durable: {
       ...loadWhenOpen(durable, () => undefined),
       readsFlushedState: true,
-      async flush(index, notes) {
+      async flush(index, metadata) {
         if (isFlushing) fail("two flushes run at once");
         const count = applied;
         [flushedIndex, isFlushing] = [index, true];
-        await durable.flush(index, notes).finally(() => (isFlushing = false));
+        await durable.flush(index, metadata).finally(() => (isFlushing = false));
         flushed = Math.max(flushed, count);
       },
     },

@@ -24,10 +24,10 @@ export function observed<Result, Query, Answer>(
     ...wrapped(machine),
     durable: durable && {
       ...loadWhenOpen(durable, () => undefined),
-      flush(index, notes) {
+      flush(index, metadata) {
         onFlush?.(index);
         onFlush = undefined;
-        return durable.flush(index, notes);
+        return durable.flush(index, metadata);
       },
     },
     apply(commands, maxBytes) {

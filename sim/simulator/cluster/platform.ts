@@ -178,11 +178,11 @@ export class Platform {
 
   /** Asks an instance to bootstrap the cluster. Returns false if it does not run. */
   bootstrap({ node, slot }: SimProcess): boolean {
-    const note = (text: string): void =>
+    const record = (text: string): void =>
       this.#world.recorder.emit({ type: "operator", node: slot, text: `bootstrap: ${text}` });
     node?.bootstrap().then(
-      () => note("done"),
-      (error: unknown) => note(messageOf(error)),
+      () => record("done"),
+      (error: unknown) => record(messageOf(error)),
     );
     return node !== undefined;
   }

@@ -55,7 +55,7 @@ export class DurableLog {
     if (record?.number !== this.#number + 1) return this.#readAll();
     this.#number = record.number;
     this.state.storeId = segment.storeId;
-    noteStart(segment, record);
+    recordStart(segment, record);
     return this.state.apply(record.changes);
   }
 
@@ -89,13 +89,13 @@ export class DurableLog {
     const records = this.records();
     this.#number = records.at(-1)?.number ?? 0;
     this.state.storeId = records[0]?.segment.storeId ?? "";
-    for (const record of records) noteStart(record.segment, record);
+    for (const record of records) recordStart(record.segment, record);
     return this.state.replace(records.map(({ changes }) => changes));
   }
 }
 
 /** The first record of a segment also tells which entries are in earlier segments. */
-function noteStart(segment: DurableSegment, { changes: [first] }: FoundRecord): void {
+function recordStart(segment: DurableSegment, { changes: [first] }: FoundRecord): void {
   if (first?.checkpoint !== undefined) segment.firstIndex = first.checkpoint.lastIndex + 1;
 }
 

@@ -130,7 +130,7 @@ export class LogDamage {
     if (this.#log.state.damaged.has(GUARD) || !mayDamage([damage])) return undefined;
     if (damage.how === "gone") this.#removeFile(GUARD);
     else for (const slot of GUARD_SLOTS) flip(content, slot * 8 + rng.below(HEADER_LENGTH * 8));
-    return this.#note(damage, { content, position: 0, length: content.cache.length });
+    return this.#record(damage, { content, position: 0, length: content.cache.length });
   }
 
   /** Damages a chunk of the current snapshot, exchanges two chunks, or removes the file. */
@@ -149,7 +149,7 @@ export class LogDamage {
     else if (kind === "exchanged") exchangeChunks(content, position);
     else flip(content, position * 8 + rng.below(CHUNK_HEADER_BYTES * 8));
     const length = kind === "exchanged" ? 2 * CHUNK_DISTANCE : CHUNK_DISTANCE;
-    return this.#note(damage, { content, position, length });
+    return this.#record(damage, { content, position, length });
   }
 
   /** Must be called before a process opens the disk. Carries out the planned damage to the log. */
@@ -185,7 +185,7 @@ export class LogDamage {
       this.#removeFile(record.segment.name);
     else this.#spoil(planned, damage, record, next);
     const { content } = record.segment;
-    this.#note(damage, { content, position: 0, length: content.cache.length });
+    this.#record(damage, { content, position: 0, length: content.cache.length });
   }
 
   /** Whether entries are lost without this segment. Otherwise, a node need not notice that it is missing. */
@@ -213,7 +213,7 @@ export class LogDamage {
     this.#files.sync().finish();
   }
 
-  #note(damage: Damage, place: Place): readonly Damage[] {
+  #record(damage: Damage, place: Place): readonly Damage[] {
     this.#log.state.damaged.set(damage.key, damage);
     this.#places.set(damage.key, place);
     return [damage];

@@ -5,7 +5,7 @@ import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { Application, ApplicationMember } from "../cluster/application.ts";
 import { ChecksumChecks } from "./checks.ts";
 import { checksumMachine, jsonChecksumMachine, usesJson } from "./machine.ts";
-import { notedMachine, usesNotes } from "./noted-machine.ts";
+import { metadataMachine, usesMetadata } from "./metadata-machine.ts";
 import { DirectWorkload, type DirectCall } from "./workload.ts";
 import type { ExtendedCluster, ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
@@ -21,11 +21,12 @@ export const raftApplication: Application<DirectCall> = {
     const machine = checksumMachine(
       store === undefined ? memoryTables() : durableTables(store, clock, limits),
     );
-    return memberOf(usesNotes(schedule) ? notedMachine(machine, clock, limits) : machine);
+    return memberOf(usesMetadata(schedule) ? metadataMachine(machine, clock, limits) : machine);
   },
   isRecoverable: true,
   workload: (world) => new DirectWorkload(world),
-  checks: (ghost, schedule) => new ChecksumChecks(ghost, usesJson(schedule), usesNotes(schedule)),
+  checks: (ghost, schedule) =>
+    new ChecksumChecks(ghost, usesJson(schedule), usesMetadata(schedule)),
 };
 
 /** Instances that start together have one release. The leader asks for a voter with the newest one, as the store does for a canary. */

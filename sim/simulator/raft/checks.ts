@@ -11,7 +11,7 @@ import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import { applyTo, checksumIn, checksumMachine, jsonChecksumMachine, numberIn } from "./machine.ts";
 import type { Records } from "./machine.ts";
-import { withoutSessions } from "./noted-machine.ts";
+import { withoutSessions } from "./metadata-machine.ts";
 import type { DirectCall } from "./workload.ts";
 
 /** The state of the machine after a committed entry. */
@@ -27,7 +27,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   readonly duplicates = 0;
   readonly #ghost: Ghost;
   readonly #usesJson: boolean;
-  readonly #usesNotes: boolean;
+  readonly #usesMetadata: boolean;
   /** The states by log index. */
   readonly #states: State[] = [EMPTY];
   /** The log index of each committed command, by the id of its call. */
@@ -38,8 +38,8 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   /** The value of `#seen` at the start of each open call. */
   readonly #open = new Map<DirectCall, LogIndex>();
 
-  constructor(ghost: Ghost, usesJson: boolean, usesNotes = false) {
-    this.#usesNotes = usesNotes;
+  constructor(ghost: Ghost, usesJson: boolean, usesMetadata = false) {
+    this.#usesMetadata = usesMetadata;
     this.#usesJson = usesJson;
     this.#ghost = ghost;
   }
@@ -81,7 +81,9 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   ): Promise<void> {
     const expected = this.#stateAt(index)?.records;
     const machine = this.#usesJson ? jsonChecksumMachine() : checksumMachine(memoryTables());
-    await machine.restore(inTurn(this.#usesNotes ? await withoutSessions(inTurn(chunks)) : chunks));
+    await machine.restore(
+      inTurn(this.#usesMetadata ? await withoutSessions(inTurn(chunks)) : chunks),
+    );
     if (expected !== undefined && areSame(expected, await machine.contents())) return;
     const text = `${view.id} has a snapshot at ${index} that differs from the committed state`;
     this.#ghost.report("faithful-snapshots", text, view.slot);

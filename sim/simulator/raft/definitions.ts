@@ -36,7 +36,7 @@ import { idOf, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { describeValue, differenceOf, isObject } from "../util/values.ts";
 import { administer } from "./administrator.ts";
-import { withoutSessions } from "./noted-machine.ts";
+import { withoutSessions } from "./metadata-machine.ts";
 import { describeRefusal, FAILED, ProgramModel } from "./program-model.ts";
 import {
   BAD_UPGRADE,

@@ -170,7 +170,7 @@ export class MistakesApplication implements Application<DirectCall> {
       if (throws && isAffected) throw new TypeError("a bug");
       const amount = isAffected && code === "higher fee" ? 2 : 1;
       const refuses = isAffected && code === "refusing";
-      if (refuses || amount !== 1) this.#ghost?.excuses.note("changed code");
+      if (refuses || amount !== 1) this.#ghost?.excuses.record("changed code");
       const at = this.#acknowledged.get(id)?.index ?? Infinity;
       if (!refuses && !this.#amounts.has(id)) this.#amounts.set(id, amount);
       const knows = refuses ? this.#shown.get(slot)?.has(id) : at <= (this.#agreed.get(slot) ?? 0);

@@ -214,7 +214,7 @@ export class Replicas {
     } else if (accept && mayBeRight(slot)) {
       this.#acceptFailure.set(slot, accept[1] as string);
       if (accept[3] !== "0") this.acceptedFrom = Math.min(this.acceptedFrom, Number(accept[2]));
-      world.ghost().excuses.note("accepted failure");
+      world.ghost().excuses.record("accepted failure");
       world.restart(slot, `gives up ${accept[3]} commands from command ${accept[2]} on`);
     } else return false;
     return true;

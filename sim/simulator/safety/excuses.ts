@@ -7,7 +7,7 @@ import { limitsReached } from "../../../src/raft/util/bounds.ts";
 import { MAX_LEASE_DRIFT_PPM } from "../schedule/leases.ts";
 import { MILLION } from "../util/random.ts";
 
-/** Returns whether one of these has happened: the name of a limit that was reached, or an event of `Excuses.note`. */
+/** Returns whether one of these has happened: the name of a limit that was reached, or an event of `Excuses.record`. */
 export type Happened = (...events: readonly string[]) => boolean;
 
 /** The events of which each excuse needs one. If there are none, the check has found the described state itself. */
@@ -62,8 +62,8 @@ export class Excuses {
     return true;
   }
 
-  /** Notes that something has happened. */
-  note(...events: readonly string[]): void {
+  /** Records that something has happened. */
+  record(...events: readonly string[]): void {
     for (const event of events) this.#events.set(event, (this.#events.get(event) ?? 0) + 1);
   }
 
@@ -74,10 +74,10 @@ export class Excuses {
     return (...events) => events.some((event) => countOf(event) !== before.get(event));
   }
 
-  /** Notes that the clock of a member has jumped, or runs at another speed for a while. */
+  /** Records that the clock of a member has jumped, or runs at another speed for a while. */
   onClock(fromUs: number, { byMs = 0, ppm = 0, forMs = Infinity }): void {
     if (byMs === 0 && Math.abs(ppm) <= MAX_LEASE_DRIFT_PPM) return;
-    this.note("wrong clock");
+    this.record("wrong clock");
     const rate = Math.max(0, ppm - MAX_LEASE_DRIFT_PPM) / MILLION;
     this.#gains.push((atUs) =>
       atUs > fromUs ? byMs + rate * Math.min(forMs, (atUs - fromUs) / 1000) : 0,

@@ -92,7 +92,7 @@ export class Safety {
     this.#former.push({ ...this.#cluster, history: history.map((call) => ({ ...call })) });
     this.#past = new Set(history.filter(({ outcome }) => outcome !== undefined));
     this.#cluster = this.#newCluster();
-    this.excuses.note("new cluster");
+    this.excuses.record("new cluster");
   }
 
   #newCluster(): ClusterChecks {

@@ -31,7 +31,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/extensions.ts",
     "raft/service/data-folder.ts",
     "raft/service/identity.ts",
-    "raft/service/notes.ts",
+    "raft/service/member-info.ts",
     "raft/service/options.ts",
     "raft/service/prepare-folder.ts",
     "raft/service/replica",
@@ -123,7 +123,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/tables/records: unknownTable; store/client/jobs/attempt: warn; store/client/jobs/parking: add, parkSoon, park;
     store/client/jobs/replay: repeatText; store/client/jobs/step: get hasTimedOut; store/client/jobs/undo: #skip;
     store/member/releases/check: #hasRows, #addLimit; store/protocol/define-machine: storedAs;
-    store/member/releases/samples: coversNote, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn;
+    store/member/releases/samples: coversSummary, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn;
     store/member/releases/samples: isShown, counts, read, matters; store/member/releases/admission: isOld;
     store/member/releases/rollout: #isInvalidRow; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
   "no generator yet: a storage on a key-value database, and some rare calls and errors": `

@@ -213,7 +213,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     this.#events.onLost(this.unanswered, reason);
   }
 
-  /** Notes that the node has answered a ping. */
+  /** Records that the node has answered a ping. */
   onAlive(): void {
     this.#aliveAt = this.#clock.now();
   }

@@ -143,7 +143,7 @@ export class Endpoints {
     if (retryChannel.hasSubscribers) retryChannel.publish({ code: "RAFT_OVERLOADED" });
   }
 
-  /** Notes the cluster of the node at the current address. Returns an error if the client refuses it. */
+  /** Records the cluster of the node at the current address. Returns an error if the client refuses it. */
   onCluster(info: ClusterInfo): RaftError | undefined {
     const refusal = this.#cluster.onNode(this.#current, info);
     if (refusal === undefined) this.onReached(this.#current);

@@ -158,7 +158,7 @@ export class TimelineCheck {
     return this.#timeline === undefined && (this.#expected?.index ?? 0) > 0;
   }
 
-  /** Notes the cluster of the member, which the client has accepted. */
+  /** Records the cluster of the member, which the client has accepted. */
   onCluster(uid: string): void {
     this.#uid = uid;
     this.#judge(false);
@@ -173,7 +173,7 @@ export class TimelineCheck {
     this.#judge(false);
   }
 
-  /** Notes a linearizable answer: the member has applied everything that was committed before the request. */
+  /** Records a linearizable answer: the member has applied everything that was committed before the request. */
   onCurrent(): void {
     if (this.isOpen) this.#judge(true);
   }

@@ -104,7 +104,7 @@ export class Lanes {
     });
   }
 
-  /** Notes that the node has refused a call which has waited too long. */
+  /** Records that the node has refused a call which has waited too long. */
   onShed(operation: Operation): void {
     this.#shedder?.onRefused(operation, this.#clock.now());
   }

@@ -70,7 +70,7 @@ export class Batch implements SharedCommand {
     return this.#batcher.resultAt(result, position, key);
   }
 
-  /** Notes that a call has left. Returns whether it was the last one. */
+  /** Records that a call has left. Returns whether it was the last one. */
   leave(): boolean {
     this.#remaining -= 1;
     return this.#remaining === 0;

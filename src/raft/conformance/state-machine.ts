@@ -326,14 +326,14 @@ class History {
   }
 
   /** Compares copies, so that a Buffer equals a `Uint8Array` with the same bytes. */
-  assertSameResults(actual: readonly unknown[], expected: readonly unknown[], note: string): void {
-    const text = `seed ${this.seed}: ${note}`;
+  assertSameResults(actual: readonly unknown[], expected: readonly unknown[], label: string): void {
+    const text = `seed ${this.seed}: ${label}`;
     assert.deepStrictEqual(structuredClone(actual), structuredClone(expected), text);
   }
 
   /** Asserts that two machines have the same state: compares their answers and records, and the answers of machines restored from their snapshots. */
-  async assertSameState(actual: Tested, expected: Tested, note: string): Promise<void> {
-    const text = `seed ${this.seed}: ${note}`;
+  async assertSameState(actual: Tested, expected: Tested, label: string): Promise<void> {
+    const text = `seed ${this.seed}: ${label}`;
     assert.deepStrictEqual(await this.answersOf(actual), await this.answersOf(expected), text);
     const [again, mirror] = [await this.create(), await this.create()];
     for (const [source, target] of [
@@ -455,7 +455,7 @@ const DURABLE_TESTS: Tests<Subject> = {
     await subject.assertStateAt(reopened.machine, history.half, "state after a restart");
   },
 
-  async "flush adds, replaces and deletes notes, which are not a part of the records"(subject) {
+  async "flush adds, replaces and deletes metadata, which is not a part of the records"(subject) {
     const [one, two] = [Uint8Array.of(1), new Uint8Array(EVERY_BYTE)];
     const { machine } = await subject.open();
     await applyEach(machine, subject.history.commands.slice(0, 1));
@@ -470,8 +470,8 @@ const DURABLE_TESTS: Tests<Subject> = {
       ["d", undefined],
     ]);
     const reopened = (await subject.open()).machine;
-    assert.deepStrictEqual(await reopened.notes(), { "a/1": one, b: two });
-    await subject.assertStateAt(reopened, 1, "state with notes");
+    assert.deepStrictEqual(await reopened.metadata(), { "a/1": one, b: two });
+    await subject.assertStateAt(reopened, 1, "state with metadata");
   },
 
   async "a command of a client takes effect once, also if it is repeated after a restart or a restore"(
@@ -520,7 +520,7 @@ const DURABLE_TESTS: Tests<Subject> = {
     assert.notEqual(index, 0, "the state of another storage must be kept until the next flush");
     const other = await subject.open(STORE_ID.toUpperCase());
     assert.equal(other.index, 0);
-    assert.deepStrictEqual(await other.machine.notes(), {}, "notes of another storage");
+    assert.deepStrictEqual(await other.machine.metadata(), {}, "metadata of another storage");
     await subject.assertStateAt(other.machine, 0, "state of another storage");
   },
 };
@@ -587,7 +587,7 @@ class Subject {
     await machine.flush(this.indexAt(count));
   }
 
-  async assertStateAt(machine: Tested, count: number, note: string): Promise<void> {
-    await this.history.assertSameState(machine, await this.history.machineAt(count), note);
+  async assertStateAt(machine: Tested, count: number, label: string): Promise<void> {
+    await this.history.assertSameState(machine, await this.history.machineAt(count), label);
   }
 }

@@ -3,7 +3,7 @@
 import { sortedByKey } from "../codec/text.ts";
 import type { LogIndex } from "../core/types.ts";
 import { messageOf } from "../errors.ts";
-import type { AppliedCommand, NoteChange, StateMachine } from "../interfaces/state-machine.ts";
+import type { AppliedCommand, MetadataChange, StateMachine } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Wait } from "../interfaces/waiting.ts";
 import { stateMachineRule, throwIfInvalid } from "../util/check-options.ts";
@@ -28,14 +28,14 @@ export class Tested {
     await this.#machine.durable?.close();
   }
 
-  async flush(index: LogIndex, notes: readonly NoteChange[] = []): Promise<void> {
+  async flush(index: LogIndex, metadata: readonly MetadataChange[] = []): Promise<void> {
     [this.#index, this.#isRestored] = [index, false];
-    await this.#machine.durable?.flush(index, notes);
+    await this.#machine.durable?.flush(index, metadata);
   }
 
-  async notes(): Promise<Readonly<Record<string, Uint8Array>>> {
-    const notes = [...((await this.#machine.durable?.readNotes()) ?? [])];
-    return Object.fromEntries(notes.map(([key, bytes]) => [key, new Uint8Array(bytes)]));
+  async metadata(): Promise<Readonly<Record<string, Uint8Array>>> {
+    const metadata = [...((await this.#machine.durable?.readMetadata()) ?? [])];
+    return Object.fromEntries(metadata.map(([key, bytes]) => [key, new Uint8Array(bytes)]));
   }
 
   async apply(commands: readonly AppliedCommand[]): Promise<readonly unknown[]> {

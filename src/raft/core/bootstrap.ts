@@ -101,7 +101,7 @@ export function startBootstrap(
   return { own: { id, names, record, clusterUid: "" }, addresses, heard: new Map(), isRepeatable };
 }
 
-/** Takes note of another member's state. Ignores members that have no cluster and are not in the list, and states that exceed a limit. */
+/** Records another member's state. Ignores members that have no cluster and are not in the list, and states that exceed a limit. */
 export function hear(bootstrap: Bootstrap, state: BootstrapState): Bootstrap {
   const name = nameOf(state.id);
   const { own, addresses, heard } = bootstrap;
@@ -119,7 +119,7 @@ export function forget(bootstrap: Bootstrap, name: string): Bootstrap {
   return { ...bootstrap, heard };
 }
 
-/** Takes note that a record is on disk. */
+/** Records that a record is on disk. */
 export function recorded(bootstrap: Bootstrap, record: BootstrapRecord): Bootstrap {
   return { ...bootstrap, own: { ...bootstrap.own, record } };
 }

@@ -25,7 +25,7 @@ export function onTransfer(state: RaftState, input: Input & { type: "transfer" }
   startTransfer(state, leadership, target);
 }
 
-/** Notes whether this server or a follower is eligible to be a successor. */
+/** Records whether this server or a follower is eligible to be a successor. */
 export function onEligibility(
   state: RaftState,
   { peer, isIneligible }: Input & { type: "eligibility" },
@@ -34,7 +34,7 @@ export function onEligibility(
   if (member !== undefined) member.isIneligible = isIneligible;
 }
 
-/** Notes whether a follower is about to stop. */
+/** Records whether a follower is about to stop. */
 export function onLeaving(state: RaftState, input: Input & { type: "leaving" }): void {
   const health = state.leadership?.progress.get(input.peer)?.health;
   if (health !== undefined) health.isLeaving = input.isLeaving;

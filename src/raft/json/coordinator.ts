@@ -229,7 +229,7 @@ export class Coordinator implements Supervised, Announcer {
   onAnswer(text: string): void {
     const [, before] = this.#notice.next ?? [];
     this.#notice = parsed(text);
-    this.#noteHandOver(this.#notice);
+    this.#recordHandOver(this.#notice);
     this.#report.revision = -1;
     const [version, waitsFor, isStuck] = this.#notice.next ?? [];
     if (isStuck === true && waitsFor !== before)
@@ -300,7 +300,7 @@ export class Coordinator implements Supervised, Announcer {
     return this.#isWaiting ? "waiting" : undefined;
   }
 
-  #noteHandOver({ handedOverAt }: Notice): void {
+  #recordHandOver({ handedOverAt }: Notice): void {
     if ((handedOverAt ?? -1) > (this.#handedOverAt ?? -1)) this.#handedOverAt = handedOverAt;
   }
 
@@ -312,7 +312,7 @@ export class Coordinator implements Supervised, Announcer {
     const { id, bounds, logger } = this.#host;
     const quiet = this.#quiet?.term === term ? this.#quiet : { term, since: time };
     this.#quiet = undefined;
-    for (const member of all) this.#noteHandOver(member);
+    for (const member of all) this.#recordHandOver(member);
     // Until this leader takes commands, the last one may not have answered its callers.
     if (this.holdsCommands(term)) return undefined;
     const others = all.filter((each) => each.id !== id && !each.isSilent);

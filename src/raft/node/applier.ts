@@ -294,7 +294,7 @@ export class Applier<Result> {
     const { parts, snapshots } = this.#node;
     // Only one flush runs at a time.
     await snapshots.taker.flushing;
-    await this.#settings.stateMachine.durable?.flush(this.#index, [parts.verifier.note]);
+    await this.#settings.stateMachine.durable?.flush(this.#index, [parts.verifier.metadata]);
     this.#isReceived = false;
   }
 }

@@ -8,14 +8,14 @@ import { storageError } from "./failures.ts";
 import { refuseForeignState } from "../parts/bootstrap.ts";
 import { idOf } from "../parts/peer-addresses.ts";
 import type { Settings } from "./options.ts";
-import { VERIFIER_NOTE } from "../parts/verification/verifier.ts";
+import { VERIFIER_KEY } from "../parts/verification/verifier.ts";
 
 /** The data that a member has found at its start. */
 export interface OpenedMember extends OpenedStorage {
   /** Log index of the state that a durable state machine has found, or 0. */
   readonly stateIndex: LogIndex;
-  /** The verifier's note in that state, if any. */
-  readonly note: Uint8Array | undefined;
+  /** The verifier's metadata in that state, if any. */
+  readonly metadata: Uint8Array | undefined;
 }
 
 type Data = Pick<Settings, "storage" | "stateMachine">;
@@ -36,7 +36,7 @@ export async function openData({
     .open({ clusterId, name, stateMachine: stateMachineName, newStoreId })
     .catch((error: unknown) => Promise.reject(storageError(error)));
   const { durable } = stateMachine;
-  if (durable === undefined) return { ...opened, stateIndex: 0, note: undefined };
+  if (durable === undefined) return { ...opened, stateIndex: 0, metadata: undefined };
   let stateIndex: LogIndex | undefined;
   try {
     stateIndex = await durable.open(opened.storeId);
@@ -45,17 +45,17 @@ export async function openData({
     if (members.length > 0 ? !hasOthers : addresses.size === 1)
       refuseForeignState({ stateMachine });
     await extension.files?.dropOthers(opened.state.snapshot.id);
-    const note = await noteIn(durable);
-    return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, note };
+    const metadata = await metadataIn(durable);
+    return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, metadata };
   } catch (error) {
     await (stateIndex === undefined ? storage.close() : closeData({ storage, stateMachine }));
     throw error;
   }
 }
 
-async function noteIn(durable: DurableState): Promise<Uint8Array | undefined> {
+async function metadataIn(durable: DurableState): Promise<Uint8Array | undefined> {
   try {
-    return new Map(await durable.readNotes()).get(VERIFIER_NOTE);
+    return new Map(await durable.readMetadata()).get(VERIFIER_KEY);
   } catch (error) {
     if (durable.damage?.() === undefined) throw error;
     return undefined;

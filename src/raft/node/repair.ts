@@ -318,7 +318,7 @@ export class Damage {
   /** Returns the error for a query that has met damage. A leader that cannot hand over ends the call, whose retries would disturb others. */
   refusalFor(cause: unknown): RaftError | undefined {
     if (!this.explains(cause)) return undefined;
-    this.#note();
+    this.#lookForDamage();
     const { leadership } = this.#state;
     // A new leader does not know yet who has a state.
     const isNew = this.#since(leadership?.startedAt ?? 0) < FIRST_PAUSE;
@@ -348,9 +348,9 @@ export class Damage {
     this.halt = undefined;
   }
 
-  /** Notes what reads have found, and checks the files if that is due. No read notices a record that damage hides. */
+  /** Records what reads have found, and checks the files if that is due. No read notices a record that damage hides. */
   onTurn(): void {
-    this.#note();
+    this.#lookForDamage();
     const { files } = this.#settings.extension;
     if (files === undefined || this.isFound || this.#state.now < this.#scrubAt) return;
     this.#scrubAt = Infinity;
@@ -394,7 +394,7 @@ export class Damage {
     return keepsServing ? { type: "transfer", target } : "repair";
   }
 
-  #note(): void {
+  #lookForDamage(): void {
     const cause = this.isFound ? undefined : this.#cause;
     if (cause !== undefined) this.onFound(`its database (${cause.message})`);
   }

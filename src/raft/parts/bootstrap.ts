@@ -187,7 +187,7 @@ export class Bootstrapper implements Part {
     if (isHeard) this.#advance();
   }
 
-  /** Notes a peer that has a cluster. Such a peer sends its state only when asked, and this member's list may lack it. */
+  /** Records a peer that has a cluster. Such a peer sends its state only when asked, and this member's list may lack it. */
   onPeer({ nodeId: id, clusterUid }: PeerIdentity): void {
     if (this.#stage !== "ended" && clusterUid !== "")
       this.#hear({ id, names: [], record: undefined, clusterUid });

@@ -159,7 +159,7 @@ export class Space implements Part {
 
   #onReport(report: SpaceReport): void {
     const { state } = this.#node;
-    if (state.leadership?.progress.has(report.from) === true) this.#note(report, state);
+    if (state.leadership?.progress.has(report.from) === true) this.#record(report, state);
   }
 
   /** Updates and reports the disk level. Skips both while a snapshot is received, because that fills the disk only briefly. */
@@ -240,11 +240,11 @@ export class Space implements Part {
     const windowBytes = Math.floor(Math.max(2 * MARK_BYTES, spareBytes / 3));
     const header = { type: "SpaceReport", from: raft.id, to, term } as const;
     const report = { ...header, level, windowBytes, lastApplied, refusesSnapshots };
-    if (to === raft.id) this.#note(report, state);
+    if (to === raft.id) this.#record(report, state);
     else transport.send(report);
   }
 
-  #note(report: SpaceReport, state: Readonly<RaftState>): void {
+  #record(report: SpaceReport, state: Readonly<RaftState>): void {
     const { from, lastApplied } = report;
     const receivedAt = this.#settings.clock.now();
     const former = this.#known.get(from);

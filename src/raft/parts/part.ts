@@ -60,7 +60,7 @@ export interface Host extends Pick<AnnouncingMember, "read"> {
   report(input: Input): void;
   /** Queues a request to change the members, or to cancel a change. `onAnswer` gets the answer of the core in the next turn. */
   requestChange(input: ChangeInput, onAnswer: (answer: ChangeAnswer) => void): void;
-  /** Notes what another member says about itself, and connects to it. */
+  /** Records what another member says about itself, and connects to it. */
   onPeer(peer: PeerIdentity): void;
   /** Makes this member connect to these instances, in addition to the members in its log. */
   setHints(instances: readonly Member[]): void;

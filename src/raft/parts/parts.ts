@@ -13,7 +13,7 @@ import { WallClocks } from "./wall-clocks.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 
 /** The data that the bootstrapper and the verifier have stored before a restart. */
-type Stored = Pick<OpenedStorage, "bootstrap"> & { readonly note: Uint8Array | undefined };
+type Stored = Pick<OpenedStorage, "bootstrap"> & { readonly metadata: Uint8Array | undefined };
 
 /** A member without the option `discover` drops these messages. With it, they may arrive at any stage of a bootstrap. */
 const WITHOUT_DISCOVERY = { Presence: ignore, PresenceResponse: ignore, Invitation: ignore };
@@ -33,7 +33,7 @@ export class Parts {
   readonly #waiting: readonly Part[];
   readonly #handlers: Partial<Handlers>;
 
-  constructor(settings: PartSettings, node: Host, { bootstrap, note }: Stored) {
+  constructor(settings: PartSettings, node: Host, { bootstrap, metadata }: Stored) {
     const { discover, raft, transport } = settings;
     const { members, snapshots, state } = node;
     this.#id = raft.id;
@@ -42,7 +42,7 @@ export class Parts {
     this.space = new Space(settings, node);
     this.announcements = new Announcements(settings, node);
     this.discovery = discover ? new Discovery(settings, node, discover, this) : undefined;
-    this.verifier = new Verifier(settings, node, note);
+    this.verifier = new Verifier(settings, node, metadata);
     const connections: Part = {
       moment: "before sending",
       onTurn: () => void (members.onTurn(state) && transport.setPeers(members.peers())),

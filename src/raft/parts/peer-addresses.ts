@@ -55,7 +55,7 @@ export class Members {
   /** The addresses in the options, by name. */
   readonly #configured: ReadonlyMap<string, string>;
   readonly #announced = new Map<NodeId, Announcement>();
-  /** The introductions that this member has noted. */
+  /** The introductions that this member has recorded. */
   readonly #introductions = new WeakSet<PeerIdentity>();
   readonly #electionTimeoutMs: number;
   /** The configurations whose members take part in decisions: the last committed one, and all later ones. */
@@ -79,7 +79,7 @@ export class Members {
     this.#electionTimeoutMs = electionTimeoutMs;
   }
 
-  /** Notes the configurations after a turn. Returns whether `peers` may have changed since the last call. */
+  /** Records the configurations after a turn. Returns whether `peers` may have changed since the last call. */
   onTurn(state: Readonly<RaftState>): boolean {
     const isChanged = this.#onConfigurations(state) || this.#isAnnounced || this.#hasNewHints;
     this.#hasNewHints = false;

@@ -12,7 +12,7 @@ import { leaderHintRule } from "./responses.ts";
 
 /**
  * The status of a node at the time of the request, according to the node itself. A client with the application role gets no diagnostics:
- * `version`, `waitingFor`, `needsOperator`, `progress`, `disk`, `space`, `verification` and `note` are `undefined`, `traffic` is 0, and `members` only have their `id`,
+ * `version`, `waitingFor`, `needsOperator`, `progress`, `disk`, `space`, `verification` and `remark` are `undefined`, `traffic` is 0, and `members` only have their `id`,
  * `address` and `learner`.
  */
 export interface RemoteStatus {
@@ -61,8 +61,8 @@ export interface RemoteStatus {
   readonly space?: SpaceLevel | undefined;
   /** The result of the last state comparison (`verify`) that the node knows of. It does not list the keys that differ. */
   readonly verification?: Verification | undefined;
-  /** A human-readable note from the state machine. It can name its format version, for example. */
-  readonly note?: string | undefined;
+  /** A human-readable remark from the state machine. It can name its format version, for example. */
+  readonly remark?: string | undefined;
 }
 
 /**
@@ -134,7 +134,7 @@ const statusRule = namedFields({
   ),
   space: spaceRule,
   verification: optional(verificationRule),
-  note: optional(anyText),
+  remark: optional(anyText),
 });
 
 /** Converts a status to plain data. Leaves out the fields that `RemoteStatus` does not have. */

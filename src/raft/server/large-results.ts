@@ -10,7 +10,7 @@ import { SortedMap } from "../util/sorted-map.ts";
 import { atLimit } from "../util/bounds.ts";
 
 /**
- * Maximum size of a small result, in bytes. Forgetting such a result would save no memory, because a note that it was
+ * Maximum size of a small result, in bytes. Forgetting such a result would save no memory, because a mark that it was
  * forgotten takes about as much.
  */
 export const MAX_SMALL_BYTES = 64;

@@ -278,7 +278,7 @@ export class ServedConnection<Query, Result, Answer>
           ...this.#host.status(),
           traffic: this.#server.traffic(),
           version: version(),
-          note: this.#options.note?.(),
+          remark: this.#options.remark?.(),
         };
         const value = packStatus(this.#guard.visibleStatus(status));
         this.#respond({ type: "done", id: request.id, index: status.lastApplied, value });

@@ -248,7 +248,7 @@ export class SessionTable<Result> {
     const start = (record.start = this.#large.totalBytes);
     if (this.#large.add(result, bytes)) {
       const key = `large/${start}`;
-      this.#saved.noteMissing?.(key);
+      this.#saved.markMissing?.(key);
       this.#saved.set(key, { type: "large", start, result });
     }
     return { type: "applied", index: record.index, result };

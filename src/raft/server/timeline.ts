@@ -59,7 +59,7 @@ export class Timeline {
     this.#index = this.#marks.at(-1)?.index ?? 0;
   }
 
-  /** Notes a committed command. */
+  /** Records a committed command. */
   onCommand({ index, term, time, payload }: AppliedCommand, saved: SavedMarks): void {
     this.#index = index;
     if (this.#marks.at(-MARKS_PER_TERM)?.term === term) return;

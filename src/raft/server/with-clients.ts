@@ -86,7 +86,7 @@ export interface MachineWithClients<
  *
  * `RaftNode.propose` and `RaftNode.read` work as usual. Their results and answers can be any data.
  *
- * If the state machine keeps its state on disk, the sessions are among the notes of its `DurableState`, so they are flushed with the state.
+ * If the state machine keeps its state on disk, the sessions are in the metadata of its `DurableState`, so they are flushed with the state.
  *
  * Throws `RAFT_INVALID_OPTION`.
  */
@@ -125,7 +125,7 @@ export interface ServerExtension<Result, Query> extends Extension<Result> {
 
 export type OwnServer<Query> = Pick<
   ClientServerOptions<Query>,
-  "parseQuery" | "overheadOf" | "rewriters" | "rights" | "errorIn" | "note"
+  "parseQuery" | "overheadOf" | "rewriters" | "rights" | "errorIn" | "remark"
 >;
 
 /** Like `withClients`, for options that were already checked. `extension` becomes that of the state machine. @internal */

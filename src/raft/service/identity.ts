@@ -15,7 +15,7 @@ import { formatAddress, parseAddress } from "../util/address.ts";
 import { randomHex, systemRandom } from "../util/random.ts";
 import { pause } from "../util/scope.ts";
 import { hasData } from "./data-folder.ts";
-import { ALONE } from "./notes.ts";
+import { ALONE } from "./member-info.ts";
 import type { ServiceSettings } from "./options.ts";
 
 /** Maximum time in milliseconds to wait for the name server. */

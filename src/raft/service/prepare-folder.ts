@@ -22,7 +22,7 @@ import {
 } from "../util/folders.ts";
 import { GUARD, hasData, STATE } from "./data-folder.ts";
 import { isFromBuild, withOwnAddress } from "./identity.ts";
-import { ALONE, assertSameKind, isAlone, NOTE } from "./notes.ts";
+import { ALONE, assertSameKind, isAlone, INFO_FILE } from "./member-info.ts";
 import type { ServiceSettings } from "./options.ts";
 
 /** The state machine of a folder. `isIdle` returns whether a command stores nothing that its users would miss. */
@@ -101,7 +101,7 @@ async function prepare(settings: ServiceSettings, owner: Owner, logger: Logger):
 
 function isOwnName(name: string, { files = [] }: Owner): boolean {
   const own = [...DATA, ALONE, LOCK_FILE, GITIGNORE, ...files];
-  return own.includes(name) || name.startsWith(NOTE) || name.startsWith(UNUSED);
+  return own.includes(name) || name.startsWith(INFO_FILE) || name.startsWith(UNUSED);
 }
 
 /** Returns whether the cluster was never used: its log is intact and complete, and no entry added a member or data. */

@@ -11,7 +11,7 @@ import { definitionRules, REQUIRED, type AnyDefinition } from "../json/definitio
 import { stateMachineOf } from "../json/json-state.ts";
 import { RaftNode, type NodeOptions } from "../node/node.ts";
 import { withClients, type MachineWithClients } from "../server/with-clients.ts";
-import { keepNote, logStart, SharedFolder } from "./notes.ts";
+import { keepMemberInfo, logStart, SharedFolder } from "./member-info.ts";
 import { fileStorage } from "../storage/file-storage.ts";
 import { MemoryConnection } from "../transport/memory.ts";
 import { TcpTransport } from "../transport/tcp.ts";
@@ -55,11 +55,11 @@ export async function startReplica(options: Options) {
   const data = options.storage === undefined ? settings.data : undefined;
   const folder = new SharedFolder(settings);
   const unlock = data === undefined ? undefined : await lock(folder);
-  let endNote: (() => Promise<void>) | undefined;
+  let endInfo: (() => Promise<void>) | undefined;
   const stop = async (): Promise<void> => {
     await node?.stop();
-    // A start that is refused leaves the note of a killed process alone.
-    await endNote?.().then(() => folder.removeNote().catch(() => undefined));
+    // A start that is refused leaves the info of a killed process alone.
+    await endInfo?.().then(() => folder.removeMemberInfo().catch(() => undefined));
     unlock?.();
   };
   try {
@@ -74,7 +74,7 @@ export async function startReplica(options: Options) {
     const parts = { ...served, whileLeading, storage: watch.storage, transport, logger, ifEmpty };
     node = await RaftNode.start({ ...own, ...parts });
     logStart(node, logger, options.listen ?? own.address, data ?? "its own storage");
-    if (data !== undefined) endNote = keepNote(node, settings, logger);
+    if (data !== undefined) endInfo = keepMemberInfo(node, settings, logger);
     const client = new Calls({
       endpoints: [own.address as string],
       stateMachine: name,

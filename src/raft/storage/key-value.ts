@@ -187,7 +187,7 @@ class KeyValueStorage implements Storage {
     for (const [id] of chunks) if (id !== log.snapshot.meta.id) this.#drop(id);
   }
 
-  /** Returns the database, and notes the method for the log line about a call that hangs. */
+  /** Returns the database, and records the method for the log line about a call that hangs. */
   #for(method: keyof KeyValueDatabase): KeyValueDatabase {
     this.lastCall = method;
     return this.#database;

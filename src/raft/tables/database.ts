@@ -2,11 +2,11 @@
  * The database of durable tables: the layout of its keys, and the chain of batches that shows whether it is complete.
  *
  * ```
- *   meta/0000007                       the log index, the store id of the log, and the current generation
- *   data/0000003/accounts/alice        the key `alice` of the table `accounts`, in generation 3
- *   data/0000003/~accounts/alice       a staged change of this key; an empty record deletes it
- *   data/0000003/~~note/verification   a note of the node, which is not a part of the state
- *   data/0000003/~~kept/0000000/2      the first of two parts of `keep`, from a `close` until the next batch
+ *   meta/0000007                           the log index, the store id of the log, and the current generation
+ *   data/0000003/accounts/alice            the key `alice` of the table `accounts`, in generation 3
+ *   data/0000003/~accounts/alice           a staged change of this key; an empty record deletes it
+ *   data/0000003/~~metadata/verification   metadata of the node, which is not a part of the state
+ *   data/0000003/~~kept/0000000/2          the first of two parts of `keep`, from a `close` until the next batch
  * ```
  *
  * - Each batch replaces `meta/n` by `meta/n+1`. If the database has lost a batch but not the next one, it contains two such
@@ -35,7 +35,7 @@ export const VERSION = 4;
 
 /** Prefix of the paths of staged changes. It sorts after the names of all tables. */
 export const STAGED = "~";
-export const NOTES = "~~note";
+export const METADATA = "~~metadata";
 const KEPT = "~~kept";
 const PREFIX_BYTES = dataPath(0).length;
 

@@ -27,7 +27,7 @@ import {
   syncFile,
   syncFolder,
 } from "../util/folders.ts";
-import { Database, isIntact, NOTES } from "./database.ts";
+import { Database, isIntact, METADATA } from "./database.ts";
 import { checkManifest, checkTableFile, DamagedFile, type RecordCheck } from "./level-check.ts";
 import { isLog } from "./level-database.ts";
 import { unseal } from "./records.ts";
@@ -328,12 +328,12 @@ async function syncAndClose(file: FileHandle): Promise<void> {
   }
 }
 
-/** Gives a copy of another member's store to the log `storeId`, without that member's notes. Rejects unless it has the complete state at `index`. */
+/** Gives a copy of another member's store to the log `storeId`, without that member's metadata. Rejects unless it has the complete state at `index`. */
 async function takeOver(copy: Database, storeId: string, index: LogIndex): Promise<void> {
   verify((await copy.readMeta()) && copy.meta.index === index, "batches are missing in the files");
   await emptyStage(copy);
-  const notes = await copy.recordsIn(copy.prefix + NOTES);
-  for (const [key, record] of notes) unseal(key.slice(copy.prefix.length), record);
-  const deletions = notes.map(([key]): TableChange => [key, undefined]);
+  const metadata = await copy.recordsIn(copy.prefix + METADATA);
+  for (const [key, record] of metadata) unseal(key.slice(copy.prefix.length), record);
+  const deletions = metadata.map(([key]): TableChange => [key, undefined]);
   await copy.write({ ...copy.meta, storeId }, deletions, { sync: true });
 }

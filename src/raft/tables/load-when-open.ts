@@ -24,8 +24,8 @@ export function loadWhenOpen(
       return index;
     },
     hasForeignState: () => durable.hasForeignState?.() ?? false,
-    flush: (index, notes) => durable.flush(index, notes),
-    readNotes: () => durable.readNotes(),
+    flush: (index, metadata) => durable.flush(index, metadata),
+    readMetadata: () => durable.readMetadata(),
     readsFlushedState: durable.readsFlushedState,
     unflushedBytes: (commandBytes) => durable.unflushedBytes?.(commandBytes) ?? commandBytes,
     reclaim: async (effort) => await durable.reclaim?.(effort),

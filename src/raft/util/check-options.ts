@@ -309,8 +309,8 @@ export const stateMachineRule: Rule = (name, value) => {
   const durable = isObject(value) ? value["durable"] : undefined;
   if (durable === undefined) return problems;
   const rule =
-    "flush must store the notes of the node together with the state, and readNotes must return them";
-  const lacking = hasMethods("open", "flush", "readNotes", "close")(`${name}.durable`, durable);
+    "flush must store the metadata of the node together with the state, and readMetadata must return it";
+  const lacking = hasMethods("open", "flush", "readMetadata", "close")(`${name}.durable`, durable);
   return [...problems, ...lacking.map((problem) => `${problem}: ${rule}`)];
 };
 

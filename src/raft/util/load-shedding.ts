@@ -25,7 +25,7 @@ export interface QueueTimeout {
   readonly since: number;
   /** `Infinity` if the call is never refused. */
   readonly queueTimeoutMs: number;
-  /** The connection of the call, if several share the queue. The `Shedder` notes when it has last refused one of its calls. */
+  /** The connection of the call, if several share the queue. The `Shedder` records when it has last refused one of its calls. */
   readonly sender?: { refusedAt: number };
 }
 
@@ -91,7 +91,7 @@ export class Shedder {
       : queueTimeoutMs;
   }
 
-  /** Notes a refusal. Call it for those that `search` has not caused. */
+  /** Records a refusal. Call it for those that `search` has not caused. */
   onRefused({ since, sender }: Omit<QueueTimeout, "queueTimeoutMs">, now: number): void {
     if (sender !== undefined) sender.refusedAt = now;
     if (this.#isOverAt(since)) this.#overloadedSince = since;

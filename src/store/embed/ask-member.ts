@@ -9,7 +9,7 @@ import { healthHandler, liveness } from "../../raft/util/http-responses.ts";
 import type { Answer, HealthHandler } from "../../raft/util/http-responses.ts";
 import { pause, Scope } from "../../raft/util/scope.ts";
 import { sharedWork } from "../util/shared-work.ts";
-import type { Note } from "./notes.ts";
+import type { StoreMemberInfo } from "./member-info.ts";
 
 /** Time in milliseconds for an attempt, and for another process to take the member over. A member that hangs gets two attempts. */
 const ANSWER_WITHIN_MS = 3000;
@@ -19,7 +19,7 @@ const RETRY_MS = 50;
 
 /** The parts of a `Supervisor` that say where its member is. */
 interface Supervised {
-  readonly note: Note | undefined;
+  readonly info: StoreMemberInfo | undefined;
   readonly failure: RaftError | undefined;
   readonly stoppedWith: string | undefined;
 }
@@ -60,7 +60,7 @@ function sharedMetrics(supervisor: Supervised): () => Promise<Answer> {
 async function askMember(supervisor: Supervised, path: string): Promise<Answer> {
   // Counts attempts and not time, so that a blocked event loop does not count against the member.
   for (let waitedMs = 0; waitedMs < ANSWER_WITHIN_MS; waitedMs += RETRY_MS) {
-    const { note, failure } = supervisor;
+    const { info, failure } = supervisor;
     // Strangers may ask, and the message can come from the module of the machines.
     if (failure !== undefined)
       return {
@@ -69,7 +69,7 @@ async function askMember(supervisor: Supervised, path: string): Promise<Answer> 
       };
     const attempt = new Scope(systemClock).endAfter(ANSWER_WITHIN_MS);
     const { signal } = attempt;
-    const answer = note && (await answerAt(note.health + path, signal).catch(() => undefined));
+    const answer = info && (await answerAt(info.health + path, signal).catch(() => undefined));
     attempt.dispose();
     // Another program may have the port of a member that has ended.
     if (answer !== undefined && answer.code !== 404) return answer;

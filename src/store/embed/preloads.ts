@@ -30,20 +30,20 @@ export async function avoidingPreloads(
     return serve(service, withAllFlags);
   let first: unknown;
   let hasStarted = false;
-  const onNote: Service["onNote"] = (note) => {
+  const onInfo: Service["onInfo"] = (info) => {
     hasStarted = true;
     if (first !== undefined) needPreloads.add(settings.machines);
-    service.onNote(note);
+    service.onInfo(info);
   };
   try {
-    return await serve({ ...service, onNote }, (code, options) => withFlags(others, code, options));
+    return await serve({ ...service, onInfo }, (code, options) => withFlags(others, code, options));
   } catch (error) {
     const mayNeedLoader =
       isRaftError(error, "RAFT_INVALID_OPTION") || isRaftError(error, "RAFT_INTERNAL");
     if (hasStarted || service.signal.aborted || !mayNeedLoader) throw error;
     first = error;
   }
-  await serve({ ...service, onNote }, withAllFlags).catch((cause: unknown) => {
+  await serve({ ...service, onInfo }, withAllFlags).catch((cause: unknown) => {
     const isCrash = isRaftError(cause, "RAFT_INTERNAL");
     if (hasStarted || !isCrash || messageOf(cause) === messageOf(first)) throw cause;
     const text = `${messageOf(first)}. A second attempt with the preloads of the process (${preloads.join(" ")}) has failed, too: ${messageOf(cause)}. A preload can check isMainThread of node:worker_threads`;

@@ -1,4 +1,4 @@
-/** Runs an embedded member in its own thread or the service's thread: chooses a port, and writes the note file. */
+/** Runs an embedded member in its own thread or the service's thread: chooses a port, and writes the member info. */
 
 import { randomUUID } from "node:crypto";
 import { systemClock } from "../../raft/interfaces/clock.ts";
@@ -10,9 +10,9 @@ import { prepareFolder } from "../../raft/service/prepare-folder.ts";
 import { USERS } from "./folder-processes.ts";
 import { HealthServer } from "./health-server.ts";
 import { runMember, type Member } from "./member.ts";
-import { keepNote } from "../../raft/service/notes.ts";
+import { keepMemberInfo } from "../../raft/service/member-info.ts";
 import { decodeCommand, FORMAT_VERSION, isData, STORE_NAME } from "../protocol/commands.ts";
-import { fingerprintOf, type Note } from "./notes.ts";
+import { fingerprintOf, type StoreMemberInfo } from "./member-info.ts";
 import type { Settings } from "./options.ts";
 
 export type Renew = (credentials: MemberCredentials) => void | Promise<void>;
@@ -25,7 +25,7 @@ export interface Service {
   /** Gets the id of the member before its start. */
   readonly onNamed: (id: string) => void;
   /** Called when the member has started, and after each change of its role, its leader or the members. */
-  readonly onNote: (note: Note) => void;
+  readonly onInfo: (info: StoreMemberInfo) => void;
   /** Receives a function that passes new, validated credentials to the running member. Called before the first `await` of each start. */
   readonly onRenewable: (renew: Renew) => void;
 }
@@ -33,7 +33,7 @@ export interface Service {
 /** Runs an embedded member until it is stopped. Rejects with the error that stopped it. */
 export async function serve(
   settings: Settings,
-  { signal, logger, onNamed, onNote, onRenewable }: Service,
+  { signal, logger, onNamed, onInfo, onRenewable }: Service,
 ): Promise<void> {
   const { tcp } = settings;
   const transport = new TcpTransport(tcp);
@@ -45,12 +45,12 @@ export async function serve(
   const server = await HealthServer.listen("127.0.0.1:0", path);
   const health = `http://127.0.0.1:${server.port}${path}`;
   const running = new Scope(systemClock, signal);
-  let endNote: (() => Promise<void>) | undefined;
-  const onStarted = (member: Member, code: Partial<Note>): void => {
-    endNote = keepNote(member, settings, logger, (common) => {
-      const note = { ...common, health, machines, ...code };
-      onNote(note);
-      return note;
+  let endInfo: (() => Promise<void>) | undefined;
+  const onStarted = (member: Member, code: Partial<StoreMemberInfo>): void => {
+    endInfo = keepMemberInfo(member, settings, logger, (common) => {
+      const info = { ...common, health, machines, ...code };
+      onInfo(info);
+      return info;
     });
   };
   try {
@@ -70,7 +70,7 @@ export async function serve(
     running.end();
     running.dispose();
     server.close();
-    await endNote?.();
+    await endInfo?.();
   }
 }
 

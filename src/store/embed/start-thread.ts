@@ -11,7 +11,7 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { MemberCredentials } from "../../raft/transport/authentication.ts";
 import { onAbort } from "../../raft/util/scope.ts";
 import { heapAdvice, heapLimits } from "./heap.ts";
-import type { Note } from "./notes.ts";
+import type { StoreMemberInfo } from "./member-info.ts";
 import type { Settings } from "./options.ts";
 import { flagsOfProcess, type NewThread } from "./preloads.ts";
 import type { Service } from "./run-member.ts";
@@ -38,7 +38,7 @@ export type Order =
 export type Report =
   | { readonly type: "log"; readonly level: keyof Logger; readonly text: string }
   | { readonly type: "named"; readonly id: string }
-  | { readonly type: "note"; readonly note: Note }
+  | { readonly type: "info"; readonly info: StoreMemberInfo }
   | { readonly type: "failed"; readonly code: RaftErrorCode; readonly text: string };
 
 /** Maximum time in milliseconds for a member to stop. Then its thread is terminated, which is as safe as a crash. */
@@ -83,7 +83,7 @@ export async function serveInThread(
     for (const report of reports) {
       if (report.type === "log") service.logger[report.level](report.text);
       else if (report.type === "named") service.onNamed(report.id);
-      else if (report.type === "note") service.onNote(report.note);
+      else if (report.type === "info") service.onInfo(report.info);
       else failure = new RaftError(report.code, report.text);
     }
   };

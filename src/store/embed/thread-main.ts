@@ -9,14 +9,14 @@ import { watchHeap } from "./heap.ts";
 import { serve, type Renew } from "./run-member.ts";
 import type { Order, Report, ThreadData } from "./start-thread.ts";
 
-/** Maximum numbers of log lines and of notes that wait until the service has read the last reports. The oldest are dropped. */
+/** Maximum numbers of log lines and of updates of the member info that wait until the service has read the last reports. The oldest are dropped. */
 const MAX_LINES = 1000;
-const MAX_NOTES = 100;
+const MAX_UPDATES = 100;
 
 const { quorateMember: settings, port, advice } = workerData as ThreadData;
 const stopping = new AbortController();
 const lines: Report[] = [];
-const notes: Report[] = [];
+const updates: Report[] = [];
 let dropped = 0;
 let isUnread = false;
 let hasStarted = false;
@@ -24,14 +24,14 @@ let renew: Renew | undefined;
 
 /** Sends the waiting reports to the service. Only one message is in flight at a time, because a port's queue is unbounded. */
 function send(): void {
-  if (isUnread || lines.length + notes.length === 0) return;
+  if (isUnread || lines.length + updates.length === 0) return;
   if (dropped > 0) {
     const text = `${dropped} log lines were dropped, because the event loop of the service was blocked`;
     lines.unshift({ type: "log", level: "warn", text });
   }
   dropped = 0;
   isUnread = true;
-  port.postMessage([...lines.splice(0), ...notes.splice(0)], []);
+  port.postMessage([...lines.splice(0), ...updates.splice(0)], []);
 }
 
 function log(level: keyof Logger, text: string): void {
@@ -71,15 +71,15 @@ try {
     logger,
     onNamed: (id) => void lines.push({ type: "named", id }),
     onRenewable: (given) => (renew = given),
-    onNote: (note) => {
+    onInfo: (info) => {
       hasStarted = true;
-      if (notes.push({ type: "note", note }) > MAX_NOTES) notes.shift();
+      if (updates.push({ type: "info", info }) > MAX_UPDATES) updates.shift();
       send();
     },
   });
 } catch (error) {
   const code = isRaftError(error) ? error.code : "RAFT_INTERNAL";
-  notes.push({ type: "failed", code, text: messageOf(error) });
+  updates.push({ type: "failed", code, text: messageOf(error) });
 }
 isUnread = false;
 send();

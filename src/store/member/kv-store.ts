@@ -177,10 +177,10 @@ function serverOf(
   const rewriters = [broadcasts, new CommandRunner(runner, counts)];
   return {
     rights: storeRights,
-    note() {
+    remark() {
       const all = [describeFormat(machine.format, machine.formatVersion), rollout.describe()];
-      const notes = [...all, machine.pauseNote, host.isLeader && indexes.describe()];
-      return notes.filter(Boolean).join("; ") || undefined;
+      const remarks = [...all, machine.pauseRemark, host.isLeader && indexes.describe()];
+      return remarks.filter(Boolean).join("; ") || undefined;
     },
     errorIn,
     rewriters: [indexes.rewriter(host, rewriters), ...rewriters],

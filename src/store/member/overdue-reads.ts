@@ -2,7 +2,7 @@
  * Delays a read that would return a key whose TTL has passed, until a log entry has removed the key. The read must not simply hide the key,
  * because a later condition, or a read on another member, could still see it.
  *
- * While keys may be overdue, each read notes those that it meets. If there are any, its answer is discarded, and it runs again when they
+ * While keys may be overdue, each read records those that it meets. If there are any, its answer is discarded, and it runs again when they
  * have ended. The leader names these keys in its next tick, so the read need not wait for a million others.
  */
 

@@ -36,7 +36,7 @@ export const releaseRule = fields({
 export type Release = Accepted<typeof releaseRule>;
 
 /** Describes the schema of a table for the code that follows. It has no values of rows. */
-export const schemaNoteRule = fields({
+export const schemaSummaryRule = fields({
   prefix: anyText,
   /** Number of migrations that come before the schema. */
   passed: natural,
@@ -49,7 +49,7 @@ export const schemaNoteRule = fields({
   index: optional(natural),
 });
 
-export type SchemaNote = Accepted<typeof schemaNoteRule>;
+export type SchemaSummary = Accepted<typeof schemaSummaryRule>;
 
 export type { BegunMigration };
 
@@ -59,7 +59,7 @@ export interface ReleaseRecord {
   /** The term of the last leader that has run this release. */
   readonly term?: number | undefined;
   /** From the check of the instance that has started last. */
-  readonly schemas?: readonly SchemaNote[] | undefined;
+  readonly schemas?: readonly SchemaSummary[] | undefined;
   /** Oldest first. */
   readonly begun: readonly BegunMigration[];
   /** The last release whose instances fell silent while it was active, and the cluster time of that end and of the one before. */
@@ -121,11 +121,11 @@ export const releaseCommands = {
     whenDiskIsFull: "refuse",
   }),
   /**
-   * Says that a leader runs the active release, and replaces the notes on the `schemas`. The code of a new leader can differ, so the jobs
+   * Says that a leader runs the active release, and replaces the summaries of the `schemas`. The code of a new leader can differ, so the jobs
    * run again that a row has parked.
    */
   "take-over": command({
-    fields: { term: natural, schemas: optional(arrayOf(schemaNoteRule)) },
+    fields: { term: natural, schemas: optional(arrayOf(schemaSummaryRule)) },
     ...OF_LEADER,
     result: resultOf<Bare<"ok">>(),
     whenDiskIsFull: "accept",

@@ -91,7 +91,7 @@ export class Deadlines {
 
   /** Like `set`, for a deadline that does not exist yet. If it is removed again soon, a table on disk writes nothing. */
   add(deadline: Deadline): void {
-    this.#table.noteMissing?.(this.#prefix + keyOf(deadline));
+    this.#table.markMissing?.(this.#prefix + keyOf(deadline));
     this.set(deadline);
   }
 

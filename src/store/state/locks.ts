@@ -104,7 +104,7 @@ export class Locks {
     }
 
     // The number was not used before, so there is no such record.
-    this.#requests.noteMissing?.(keyOf(command));
+    this.#requests.markMissing?.(keyOf(command));
     const lock = this.#open(name);
     if (mode === "read") lock.permits = permits;
     const wanted = { name, lease, request, mode, index: moment.index, since: moment.time };

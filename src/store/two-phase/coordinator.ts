@@ -283,11 +283,11 @@ class Coordinator {
         return (result = await work(connection));
       };
       const answer = (async () => source.prepare(id, keepResult, scope.signal, this.#restMs(1)))();
-      const noted = answer.catch((cause: unknown) => {
+      const recorded = answer.catch((cause: unknown) => {
         if (isRaftError(cause, "RAFT_NOT_PREPARED") && cause.outcome === "unknown")
-          this.#noteDoubt(name, cause.message, cause);
+          this.#recordDoubt(name, cause.message, cause);
       });
-      this.#answers.push(noted.then(() => this.#working.delete(name)));
+      this.#answers.push(recorded.then(() => this.#working.delete(name)));
       await scope.race(answer);
       this.#preparing.delete(name);
       return result as Awaited<Result>;
@@ -299,7 +299,7 @@ class Coordinator {
     }
   }
 
-  #noteDoubt(name: string, why: string, cause: RaftError): void {
+  #recordDoubt(name: string, why: string, cause: RaftError): void {
     const text = `the source ${format(name)} was not prepared: ${why}. Its change may be committed, but those of other sources are not`;
     this.#doubt ??= new RaftError("RAFT_NOT_PREPARED", text, { outcome: "unknown", cause });
   }
@@ -349,7 +349,7 @@ class Coordinator {
     await Promise.all([discarding, answered, this.#endSources("abort", begun.id, MIN_STEP_MS)]);
     timeout.dispose();
     for (const name of this.#working)
-      this.#noteDoubt(name, `it has not answered after its signal (${cause.message})`, cause);
+      this.#recordDoubt(name, `it has not answered after its signal (${cause.message})`, cause);
   }
 
   /** Returns the sources that have not confirmed the commit. */

@@ -163,7 +163,7 @@ async function* pagesOf({ store, prefix }: Database, { first, last }: KeyGap) {
     yield page.map(([key, record]) => [key.slice(prefix.length), record] as const);
 }
 
-/** Notes and kept memory are no part of the state. */
+/** Metadata and kept memory are no part of the state. */
 function isOfState(path: string): boolean {
   return !path.startsWith("~~");
 }

@@ -7,7 +7,7 @@ import { valueFromJson, type PlainValue } from "../../index.ts";
 import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
 import { addressFrom } from "../../raft/util/address.ts";
-import { readNote } from "../../raft/service/notes.ts";
+import { readMemberInfo } from "../../raft/service/member-info.ts";
 import { DEFAULT_FOLDER } from "../../raft/service/options.ts";
 import { UsageError } from "./failures.ts";
 
@@ -165,17 +165,17 @@ export function clientSettings(flags: ClientFlags): ClientSettings {
 
 /** If a member of `embed` or `replicate` is running in the default data folder, returns the addresses of its cluster. Otherwise returns `undefined`. */
 function embeddedEndpoints(): readonly string[] | undefined {
-  const note = readNote(process.env["QUORATE_DATA"] || DEFAULT_FOLDER);
-  if (note === undefined) return undefined;
+  const info = readMemberInfo(process.env["QUORATE_DATA"] || DEFAULT_FOLDER);
+  if (info === undefined) return undefined;
   try {
     // The signal 0 only checks that the process exists.
-    process.kill(note.pid, 0);
+    process.kill(info.pid, 0);
   } catch (error) {
     if (codeOf(error) === "ESRCH") return undefined;
   }
   return [
-    note.address,
-    ...note.members.filter(({ id }) => id !== note.id).map(({ address }) => address),
+    info.address,
+    ...info.members.filter(({ id }) => id !== info.id).map(({ address }) => address),
   ];
 }
 

@@ -110,7 +110,7 @@ export class Collector {
       members,
       check: checkOf(this.#probes),
       spans: this.#timeline.spans,
-      notes: this.#timeline.notes,
+      events: this.#timeline.events,
       load: this.#load.points,
       locks: this.#locks,
       twoPhase: this.#twoPhase,

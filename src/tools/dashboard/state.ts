@@ -64,7 +64,7 @@ export interface StateCheck {
 }
 
 /** Something that has happened in the cluster. */
-export interface Note {
+export interface TimelineEvent {
   readonly at: number;
   readonly type: "good" | "bad" | "neutral";
   readonly text: string;
@@ -145,7 +145,7 @@ export interface DashboardState {
   /** The last minutes of each member, by its id. */
   readonly spans: Readonly<Record<string, readonly Span[]>>;
   /** The latest events in the cluster, newest first. */
-  readonly notes: readonly Note[];
+  readonly events: readonly TimelineEvent[];
   /** The points of the last minutes, the oldest first. */
   readonly load: readonly LoadPoint[];
   /** The locks, or `undefined` if they have not been read yet. */

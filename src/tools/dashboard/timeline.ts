@@ -2,7 +2,7 @@
 
 import type { Traffic } from "../../raft/client/index.ts";
 import { leaderOf } from "./state.ts";
-import type { Control, LoadPoint, Member, Note, Span } from "./state.ts";
+import type { Control, LoadPoint, Member, TimelineEvent, Span } from "./state.ts";
 
 /** Time that the timeline covers, in milliseconds. */
 export const TIMELINE_MS: number = 5 * 60_000;
@@ -10,11 +10,11 @@ export const TIMELINE_MS: number = 5 * 60_000;
 /** Maximum number of periods per member. Only a cluster with several elections per second has more. */
 const MAX_SPANS = 300;
 
-const MAX_NOTES = 50;
+const MAX_EVENTS = 50;
 
 export class Timeline {
   readonly #spans = new Map<string, Span[]>();
-  #notes: readonly Note[] = [];
+  #events: readonly TimelineEvent[] = [];
   #before: readonly Member[] | undefined;
 
   /** The periods of each member, the oldest first. */
@@ -23,8 +23,8 @@ export class Timeline {
   }
 
   /** The latest events in the cluster, newest first. */
-  get notes(): readonly Note[] {
-    return this.#notes;
+  get events(): readonly TimelineEvent[] {
+    return this.#events;
   }
 
   /** Records the state of the members at this moment. */
@@ -33,8 +33,8 @@ export class Timeline {
     for (const id of this.#spans.keys())
       if (members.every((member) => member.id !== id)) this.#spans.delete(id);
     const changes = changesBetween(this.#before ?? [], members);
-    const notes = changes.map((change) => ({ at: now, ...change }));
-    this.#notes = [...notes.toReversed(), ...this.#notes].slice(0, MAX_NOTES);
+    const events = changes.map((change) => ({ at: now, ...change }));
+    this.#events = [...events.toReversed(), ...this.#events].slice(0, MAX_EVENTS);
     this.#before = members;
   }
 
@@ -50,7 +50,7 @@ export class Timeline {
   }
 }
 
-type Change = Omit<Note, "at">;
+type Change = Omit<TimelineEvent, "at">;
 
 /** Describes what has changed, in the order in which an operator wants to read it. */
 function changesBetween(before: readonly Member[], after: readonly Member[]): readonly Change[] {

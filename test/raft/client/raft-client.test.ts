@@ -237,7 +237,7 @@ describe("the arguments of withClients", () => {
     ["maxOutstanding must be a whole number", new Counter(), { maxOutstanding: 0 }],
     ["tables must be an object with the methods", new Counter(), { tables: {} }],
     [
-      "flush must store the notes",
+      "flush must store the metadata",
       Object.assign(new Counter(), { durable: { open() {}, flush() {}, close() {} } }),
       {},
     ],

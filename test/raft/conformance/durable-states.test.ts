@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import type { NoteChange, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
+import type { MetadataChange, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
@@ -106,12 +106,12 @@ describe("a state machine that breaks a rule of durable states", () => {
   });
 
   test.each([
-    ["drops all notes", () => false, ["flush adds", "a command of a client"]],
-    ["deletes no notes", ([, bytes]: NoteChange) => bytes !== undefined, ["flush adds"]],
+    ["drops all metadata", () => false, ["flush adds", "a command of a client"]],
+    ["deletes no metadata", ([, bytes]: MetadataChange) => bytes !== undefined, ["flush adds"]],
   ])("a machine that %s fails", async (_, isStored, rules) => {
     const failures = await failuresOf(({ durable }) => {
       const flush = durable.flush.bind(durable);
-      durable.flush = (index, notes) => flush(index, notes.filter(isStored));
+      durable.flush = (index, metadata) => flush(index, metadata.filter(isStored));
     });
     expect(failures).toEqual(rules.map((rule) => expect.stringContaining(rule)));
   });
@@ -127,10 +127,10 @@ describe("a state machine that breaks a rule of durable states", () => {
   test("a machine that flushes the state at the end of the flush fails", async () => {
     const failures = await failuresOf((machine) => {
       const flush = machine.durable.flush.bind(machine.durable);
-      machine.durable.flush = async (index, notes) => {
+      machine.durable.flush = async (index, metadata) => {
         await new Promise((resolve) => setImmediate(resolve));
         const last = Number(machine.commands.at(-1)?.split(":")[0] ?? 0);
-        await flush(Math.max(index, last), notes);
+        await flush(Math.max(index, last), metadata);
       };
     });
     expect(failures).toContain(

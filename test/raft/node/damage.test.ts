@@ -96,7 +96,7 @@ test("a member whose start meets damage heals", async () => {
   const { records } = ledgers.disk("n2");
   const all = [...records.pages({ start: "data/", end: "data0", reverse: false })].flat();
   records.apply(
-    all.flatMap(([path]) => (path.includes("~~note") ? [[path, Buffer.from("wrong")]] : [])),
+    all.flatMap(([path]) => (path.includes("~~metadata") ? [[path, Buffer.from("wrong")]] : [])),
   );
 
   const { node } = await cluster.boot("n2");

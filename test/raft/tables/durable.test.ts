@@ -458,7 +458,7 @@ test("a record that is added and deleted before the next flush is not written, a
   const change = (): void => {
     for (let key = 0; key < 100; key += 1) {
       if (left.get(`${key}`) === undefined) left.set(`${key}`, key);
-      right.noteMissing?.(`${key}`);
+      right.markMissing?.(`${key}`);
       right.set(`${key}`, key);
       left.delete(`${key}`);
       right.delete(`${key}`);

@@ -55,7 +55,7 @@ async function reopened(
   return await opened(storeId, { folder, Store });
 }
 
-/** Returns tables at index 2, with rows in a table file and in the log, and with a note. */
+/** Returns tables at index 2, with rows in a table file and in the log, and with metadata. */
 async function sender(count = 200, Store = LevelTableStore): Promise<Side> {
   const first = await opened("sender");
   for (let n = 0; n < count; n += 1)
@@ -105,7 +105,7 @@ async function foldersIn(folder: string): Promise<readonly string[]> {
   );
 }
 
-test("a copy has the state of its capture without the notes, although all files were compacted since @slow", async () => {
+test("a copy has the state of its capture without the metadata, although all files were compacted since @slow", async () => {
   const [from, to] = [await sender(), await opened("receiver")];
   const expected = await restored(from);
 
@@ -113,7 +113,7 @@ test("a copy has the state of its capture without the notes, although all files 
 
   expect(refusal).toBeUndefined();
   expect(await restored(to)).toEqual(expected);
-  expect(await to.durable.readNotes()).toEqual([]);
+  expect(await to.durable.readMetadata()).toEqual([]);
   expect((await reopened(to, "receiver")).index).toBe(2);
   expect(await foldersIn(to.folder)).toEqual([]);
 });

@@ -208,7 +208,7 @@ test("store rule 115: a table remembers only a limited number of missing keys th
   const { all, tables } = Member.on(disk);
   await all.durable?.open("log");
 
-  for (let key = 0; key < 4000; key += 1) tables.left.noteMissing?.(`${key}`);
+  for (let key = 0; key < 4000; key += 1) tables.left.markMissing?.(`${key}`);
   for (let key = 0; key < 4000; key += 1) tables.left.delete(`${key}`);
 
   // The deletion of a key that is known to be missing takes no memory.

@@ -92,7 +92,7 @@ async function follow(
     if (step.type === "set" || step.type === "delete") {
       const table = current.each.get(step.which);
       if (step.type === "set") {
-        if (model.get(step.which)?.has(step.key) === false) table?.noteMissing?.(step.key);
+        if (model.get(step.which)?.has(step.key) === false) table?.markMissing?.(step.key);
         table?.set(step.key, at);
         model.get(step.which)?.set(step.key, at);
       } else {

@@ -279,7 +279,7 @@ test("a database of your own that waits for I/O is blamed instead of the majorit
   const durable = {
     open: () => new Promise<number>(() => undefined),
     flush: async () => undefined,
-    readNotes: () => [],
+    readMetadata: () => [],
     close: async () => undefined,
   };
   const machine = () => Object.assign(new Journal(), { durable });

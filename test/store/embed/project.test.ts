@@ -9,7 +9,7 @@ import { build } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineMachine, embed, table, type Embedded } from "../../../src/index.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { readNote } from "../../../src/raft/service/notes.ts";
+import { readMemberInfo } from "../../../src/raft/service/member-info.ts";
 import { clientSettings, DEFAULT_ENDPOINTS } from "../../../src/tools/cli/arguments.ts";
 import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ROOT } from "../../support/example.ts";
@@ -54,7 +54,7 @@ describe("the data folder (embedding rule 24)", () => {
     const project = await temporaryFolder();
     const data = join(project, "quorate-data");
     await start({ data });
-    // This call returns when the note is there.
+    // This call returns when the member info is there.
     await start({ data });
 
     const names = readdirSync(data, { recursive: true, encoding: "utf8" });
@@ -226,13 +226,13 @@ test("the commands find a running member through its folder, but not a killed on
   const data = await temporaryFolder();
   const db = await start({ data });
   await db.put("key", "found");
-  await vi.waitFor(() => expect(readNote(data)?.role).toBe("leader"), LONG_TIMEOUT_MS);
+  await vi.waitFor(() => expect(readMemberInfo(data)?.role).toBe("leader"), LONG_TIMEOUT_MS);
   vi.stubEnv("QUORATE_DATA", data);
   onTestFinished(() => void vi.unstubAllEnvs());
 
   expect(await quorate("kv", "get", "key")).toMatchObject({ code: 0, stdout: "found\n" });
   const { pid } = spawnSync(process.execPath, ["--version"]);
-  writeFileSync(join(data, "member"), JSON.stringify({ ...readNote(data), pid }));
+  writeFileSync(join(data, "member"), JSON.stringify({ ...readMemberInfo(data), pid }));
   expect(clientSettings({}).endpoints).toEqual(DEFAULT_ENDPOINTS);
 });
 

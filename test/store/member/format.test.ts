@@ -176,17 +176,17 @@ test("the format version does not rise while a member is silent, and the log and
     await cluster.boot(id, build);
     await cluster.clock.advance(1000);
   };
-  const note = async () => (await cluster.settle(cluster.client.waitForLeader())).note;
+  const remark = async () => (await cluster.settle(cluster.client.waitForLeader())).remark;
 
   await cluster.stop("n2");
   await upgrade("n3", 2);
   await cluster.boot("n2", 1);
   await cluster.clock.advance(1000);
   expect(cluster.versions).toEqual([1, 1, 1]);
-  expect(await note()).toBe("has format version 1, and supports 2");
+  expect(await remark()).toBe("has format version 1, and supports 2");
 
   await upgrade("n2", 2);
-  expect(await note()).toBe("has format version 2, which older versions refuse");
+  expect(await remark()).toBe("has format version 2, which older versions refuse");
   expect(
     cluster.log.filter((line) => line.includes("raises the format version to 2")),
   ).toHaveLength(1);

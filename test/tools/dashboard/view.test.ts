@@ -92,7 +92,7 @@ test("a member that does not answer or was killed is not shown as up to date", (
   expect(view.map(({ behind }) => behind)).toEqual([0, undefined, undefined]);
 });
 
-test("the timeline has each state of the last minutes, and notes of all changes", () => {
+test("the timeline has each state of the last minutes, and events for all changes", () => {
   const timeline = new Timeline();
   const record = (now: number, ...answers: readonly Answer[]): void =>
     timeline.record(now, viewOf(answers, MEMBERS, undefined));
@@ -107,7 +107,7 @@ test("the timeline has each state of the last minutes, and notes of all changes"
     { from: 0, to: 1000, state: "leader", term: 1 },
     { from: 1000, state: "silent", term: 1 },
   ]);
-  expect(timeline.notes.map(({ text }) => text)).toEqual([
+  expect(timeline.events.map(({ text }) => text)).toEqual([
     "n2 leads (term 2)",
     "n1 does not answer",
     "n1 leads (term 1)",

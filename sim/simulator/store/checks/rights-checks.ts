@@ -9,7 +9,7 @@ import type { StoreModel } from "../model/store-model.ts";
 import { headOf } from "../model/naive-journals.ts";
 
 /**
- * Notes the leases of others before the model applies an entry. The returned function describes what the entry has done to one of them.
+ * Records the leases of others before the model applies an entry. The returned function describes what the entry has done to one of them.
  * `callerAt` returns the hostile sender of an entry.
  */
 export function guardLeases(

@@ -36,15 +36,15 @@ export class AwkwardCalls extends ObservedCalls {
     return this.#timelines.size === 1 ? this.timeline : undefined;
   }
 
-  /** Notes the cluster that has answered, because the log index of the answer has no meaning in the next one. */
+  /** Records the cluster that has answered, because the log index of the answer has no meaning in the next one. */
   override propose<Value>(
     ...[command, accept, ...rest]: Parameters<Calls["propose"]>
   ): Promise<Value> {
-    const noting = (...answer: Parameters<typeof accept>): Value => {
+    const recording = (...answer: Parameters<typeof accept>): Value => {
       this.onlyCluster();
       return accept(...answer) as Value;
     };
-    const send = (): Promise<Value> => super.propose(command, noting, ...rest);
+    const send = (): Promise<Value> => super.propose(command, recording, ...rest);
     if (!this.hasAwkwardWrites || !this.#rng.chance(250_000)) return send();
     if (this.#rng.chance(700_000))
       return pause(this.settings.clock, this.#rng.below(MAX_WRITE_DELAY_MS)).then(send);

@@ -74,7 +74,7 @@ export interface Process extends Handles {
   /** Returns the one instance of a class that all programs of a run share, such as a service outside of the store. */
   readonly shared: <World>(type: new (scheduler: Scheduler) => World) => World;
   /** Reports something that happens during a step. */
-  readonly note: (step: Step) => void;
+  readonly record: (step: Step) => void;
   /** Makes a call during a step as an operation of its own, so that the checks know when it began. `run` must not reject. */
   readonly track: <Result extends Step>(
     call: string,

@@ -304,7 +304,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
     });
   }
 
-  /** Notes the worker of a random command. It usually asks for its jobs for a while, because the leader takes them back otherwise. */
+  /** Records the worker of a random command. It usually asks for its jobs for a while, because the leader takes them back otherwise. */
   #onWorker({ calls }: SimulatedClient, { lease, request }: WorkerId, rng: Rng): void {
     this.#workers = [...this.#workers.slice(1 - MAX_LEASES), { lease, request }];
     const limit = { timeoutMs: MAX_TTL_MS };
@@ -366,7 +366,7 @@ export class StoreWorkload implements Workload<KeyOperation> {
         if (!this.#shared.has(Type)) this.#shared.set(Type, new Type(scheduler));
         return this.#shared.get(Type) as World;
       },
-      note: (step) =>
+      record: (step) =>
         this.#endStep(
           this.#begin(client, this.#unplanned++, { type, ...NO_KEY, call: type }),
           step,

@@ -576,7 +576,7 @@ async function transferWithQuarantine(lab: Lab): Promise<number> {
   const timeMs = await lab.time(node?.transferLeadership() ?? Promise.resolve());
   await lab.sleep(2 * HEARTBEAT_MS);
   if (termNow() > term + 1) throw new Error(`the transfer has taken ${termNow() - term} elections`);
-  // After this restart, only the notes of its state can tell it about the quarantine.
+  // After this restart, only the metadata of its state can tell it about the quarantine.
   lab.isolate(suspect);
   lab.simulation.crash(suspect.slot);
   lab.simulation.start(suspect.slot);
@@ -602,7 +602,7 @@ async function fill(lab: Lab): Promise<number> {
     }
   };
   device.level = "full";
-  lab.simulation.excuses.note("quota");
+  lab.simulation.excuses.record("quota");
   const refusedMs = await lab.time(putUntil(true));
   const { db: newcomer } = await lab.client(lab.leader);
   await newcomer.delete(key);

@@ -121,7 +121,7 @@ async function visit(process: Process, sessions: SessionStore, user: User): Prom
 function claim(process: Process, user: User, property: string, text: string, holds: boolean): void {
   const answer = `${text} for the user ${user.id}, who is ${user.state}`;
   const isWrong = !holds && user.cluster === process.onlyCluster();
-  process.note(
+  process.record(
     says(
       answer,
       inModel(property, () => (isWrong ? answer : undefined)),

@@ -110,7 +110,7 @@ async function* talk(process: Process): AsyncGenerator<Step, Step> {
 }
 
 /** Subscribes with the other client of the process, which can be connected to another leader. Sometimes reads slowly. */
-async function subscribe({ kv, clock, rng, ending, variant, shared, note }: Process) {
+async function subscribe({ kv, clock, rng, ending, variant, shared, record }: Process) {
   const { name, durable } = CHANNELS[variant] ?? CHANNELS[0];
   const [all, scope] = [shared(Talk), new Scope(clock)];
   const askedAt = all.now();
@@ -127,7 +127,7 @@ async function subscribe({ kv, clock, rng, ending, variant, shared, note }: Proc
     }
   };
   listen().catch((error) =>
-    note(broken("channels-deliver", `loses its channel: ${String(error)}`)),
+    record(broken("channels-deliver", `loses its channel: ${String(error)}`)),
   );
   const check: StepCheck = ({ report }) => {
     report("channel-order", disorderIn(all, variant, idsIn(runs), askedAt));

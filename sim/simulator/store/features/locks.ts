@@ -54,14 +54,14 @@ class Resource {
 
 /** Requests a lock or a permit a few times, in all possible ways. The process can be paused or killed while it holds it. */
 async function* lock(process: Process): AsyncGenerator<Step, Step> {
-  const { rng, variant, ending, note } = process;
+  const { rng, variant, ending, record } = process;
   for (let turns = rng.between(1, 4); turns > 0 && !ending.aborted; turns -= 1) {
     const claim = variant % 3 === 1 ? PERMIT : rng.pick([WRITER, WRITER, READER]);
     try {
       if ((await takeTurn(process, claim)) === "killed") return says("dies");
     } catch (error) {
       if (!isRaftError(error)) throw error;
-      note(says(`gets ${error.code} for ${claim.name}`));
+      record(says(`gets ${error.code} for ${claim.name}`));
     }
     yield says("has had its turn");
   }
@@ -70,7 +70,7 @@ async function* lock(process: Process): AsyncGenerator<Step, Step> {
 
 /** Is a candidate for a while, and watches who leads. */
 async function* elect(process: Process): AsyncGenerator<Step, Step> {
-  const { store, clock, rng, number, ending, note } = process;
+  const { store, clock, rng, number, ending, record } = process;
   const isKept = await process.watchLease();
   const election = store.election(ELECTION, { value: number });
   const time = new Scope(clock, ending).endAfter(rng.between(200, 3 * LEASE_TTL_MS));
@@ -80,7 +80,7 @@ async function* elect(process: Process): AsyncGenerator<Step, Step> {
   let state = "waiting" as "waiting" | "leading" | "deposed" | "done";
   const lead = async (leader: Holder): Promise<void> => {
     if (state === "leading" || state === "done")
-      note(broken("exclusive-locks", `is elected although its last call is ${state}`));
+      record(broken("exclusive-locks", `is elected although its last call is ${state}`));
     state = "leading";
     const hasKept = await hold(process, leader, claim);
     // A function can be slow to notice its signal.
@@ -92,7 +92,7 @@ async function* elect(process: Process): AsyncGenerator<Step, Step> {
     await election.run(lead, { signal: time.signal });
     kept = isKept();
     const isOver = time.signal.aborted ? state !== "leading" : state === "done";
-    if (!isOver) note(broken("exclusive-locks", `leaves the election although it is ${state}`));
+    if (!isOver) record(broken("exclusive-locks", `leaves the election although it is ${state}`));
   } finally {
     leaving.abort();
     await watching;
@@ -116,7 +116,7 @@ async function lastTurns({ store, clock }: Process): Promise<Step> {
 }
 
 async function takeTurn(process: Process, claim: Claim): Promise<"killed" | undefined> {
-  const { clock, rng, note, kill } = process;
+  const { clock, rng, record, kill } = process;
   const shared = lockOf(process, claim);
   // A request with a short timeout ends at any moment, also while the lock is being granted.
   const timeoutMs = rng.pick([rng.between(1, 30), rng.between(30, 500), process.timeoutMs, 10_000]);
@@ -126,7 +126,7 @@ async function takeTurn(process: Process, claim: Claim): Promise<"killed" | unde
     if (rng.chance(400_000)) {
       const run = async (held: HeldLock) => (await hold(process, held, claim)) && hasToken(held);
       if (!(await shared.run(run, options)))
-        note(
+        record(
           broken(
             "exclusive-locks",
             "is not told that it has lost the lock before its function ended",
@@ -158,10 +158,10 @@ function lockOf({ store }: Process, claim: Claim): Lock {
  * this says that the lock is lost.
  */
 async function hold(process: Process, holder: Holder, claim: Claim): Promise<boolean> {
-  const { clock, rng, note, freeze } = process;
+  const { clock, rng, record, freeze } = process;
   const resource = process.shared(Resource);
   if (!hasToken(holder)) {
-    note(broken("exclusive-locks", `gets the lock ${claim.name} although it is lost`));
+    record(broken("exclusive-locks", `gets the lock ${claim.name} although it is lost`));
     return false;
   }
   const { token } = holder;
@@ -171,7 +171,9 @@ async function hold(process: Process, holder: Holder, claim: Claim): Promise<boo
   let isOverwriting = false;
   for (let isLast = false; ; isLast = clock.now() >= endAt) {
     const held = { ...claim, token, leases: process.liveLeases() };
-    note(says(`has ${claim.name} with the token ${token}`, hasWritten(isOverwriting), holds(held)));
+    record(
+      says(`has ${claim.name} with the token ${token}`, hasWritten(isOverwriting), holds(held)),
+    );
     if (isLast) return true;
     const before = claim === WRITER && resource.accepts(token) ? resource.value : undefined;
     await pause(clock, rng.below(300));
@@ -180,19 +182,19 @@ async function hold(process: Process, holder: Holder, claim: Claim): Promise<boo
       resource.value = before + 1;
     }
     if (usesSignal ? await isNotAborted(clock, holder.signal) : hasToken(holder)) continue;
-    note(says(`has lost ${claim.name}`, hasWritten(isOverwriting)));
+    record(says(`has lost ${claim.name}`, hasWritten(isOverwriting)));
     return false;
   }
 }
 
-async function release({ note }: Process, held: HeldLock, claim: Claim): Promise<void> {
+async function release({ record }: Process, held: HeldLock, claim: Claim): Promise<void> {
   const token = hasToken(held) ? held.token : undefined;
   await held.release();
   if (hasToken(held))
-    note(broken("exclusive-locks", "still has a token after it has released the lock"));
+    record(broken("exclusive-locks", "still has a token after it has released the lock"));
   const isConfirmed = held instanceof LockHandle && !held.lease.isLost();
   if (claim === WRITER && isConfirmed)
-    note(says("has released the lock", hasReleased(LOCK, token)));
+    record(says("has released the lock", hasReleased(LOCK, token)));
 }
 
 function hasToken(holder: Holder): boolean {
@@ -203,12 +205,12 @@ function hasToken(holder: Holder): boolean {
   }
 }
 
-async function watchLeaders({ note }: Process, leaders: AsyncIterable<unknown>): Promise<void> {
+async function watchLeaders({ record }: Process, leaders: AsyncIterable<unknown>): Promise<void> {
   const sees = viewOf(ELECTION_KEY);
   try {
     for await (const leader of leaders) {
       const keys = new Map(leader === undefined ? [] : [[ELECTION_KEY, Number(leader)]]);
-      note(says(`sees the leader ${String(keys.get(ELECTION_KEY))}`, sees(keys)));
+      record(says(`sees the leader ${String(keys.get(ELECTION_KEY))}`, sees(keys)));
     }
   } catch (error) {
     if (!isRaftError(error)) throw error;

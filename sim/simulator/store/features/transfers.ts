@@ -88,7 +88,7 @@ async function addUp({ clock, rng }: Process, tx: TransactionClient): Promise<nu
 }
 
 /** Moves one unit or all that an account has. Deletes an account that becomes empty, so that conditions also concern missing keys. */
-async function move({ rng, note }: Process, tx: TransactionClient): Promise<void> {
+async function move({ rng, record }: Process, tx: TransactionClient): Promise<void> {
   const [from = "", to = ""] = rng.shuffled(ACCOUNTS);
   const amount = rng.chance(500_000) ? 1 : Number((await tx.get(from)) ?? 1);
   for (const [key, by] of [
@@ -100,7 +100,7 @@ async function move({ rng, note }: Process, tx: TransactionClient): Promise<void
     else if (rng.chance(300_000)) tx.increment(key, by);
     else tx.put(key, balance);
     if (((await tx.get(key)) ?? 0) !== balance)
-      note(broken("atomic-transactions", "does not read its own write"));
+      record(broken("atomic-transactions", "does not read its own write"));
   }
 }
 

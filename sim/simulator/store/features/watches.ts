@@ -46,13 +46,13 @@ export const registry: Feature = {
 
 /** Rebuilds the store from a watch of all keys. Halfway, another client continues the watch, and later repeats it from earlier indexes. */
 async function* watch(process: Process): AsyncGenerator<Step, Step> {
-  const { kv, store, clock, rng, timeoutMs, ending, note } = process;
+  const { kv, store, clock, rng, timeoutMs, ending, record } = process;
   let copy = new Map<string, PlainValue>();
   let after: LogIndex | undefined;
   const apply = ({ type, index, changes }: WatchEvent): void => {
     if (type === "state") copy.clear();
     else if (changes.some((change) => change.index <= (after ?? 0)))
-      note(broken("consistent-watches", `receives a change up to index ${after} again`));
+      record(broken("consistent-watches", `receives a change up to index ${after} again`));
     for (const change of changes) {
       if (change.type === "put") copy.set(change.key, change.value);
       else copy.delete(change.key);
@@ -104,7 +104,7 @@ async function* cache(process: Process): AsyncGenerator<Step, Step> {
           if (rng.chance(500_000)) return;
           await keys.reached(index, { timeoutMs });
           from = index;
-          process.note(look());
+          process.record(look());
         })
         .catch(ignoreFault);
       await pause(clock, rng.below(200), ending);
@@ -125,7 +125,7 @@ async function* cache(process: Process): AsyncGenerator<Step, Step> {
 
 /** Registers an instance, and picks others. Some processes stay until the faults have ended, and must be registered then. */
 async function* register(process: Process): AsyncGenerator<Step, Step> {
-  const { store, clock, rng, number, timeoutMs, ending, note } = process;
+  const { store, clock, rng, number, timeoutMs, ending, record } = process;
   const address = `host${number}:80`;
   const key = `${SERVICE_KEYS}${address}`;
   const isStaying = rng.chance(250_000);
@@ -136,7 +136,7 @@ async function* register(process: Process): AsyncGenerator<Step, Step> {
     return ending.aborted || rng.chance(500_000) ? 2 : fail();
   };
   const registration = await store.register(SERVICE, { address, load });
-  note(says("is registered", owns(key, process.liveLeases())));
+  record(says("is registered", owns(key, process.liveLeases())));
   const sees = viewOf(SERVICE_KEYS);
   let service: Service | undefined;
   try {
@@ -148,8 +148,8 @@ async function* register(process: Process): AsyncGenerator<Step, Step> {
     } while (clock.now() < endAt && !ending.aborted);
     const isKnown = (): boolean => service?.instances.get(address)?.load === 2;
     if (isStaying && !(await comesTrue(process, isKnown)))
-      note(broken("work-finishes", "is not registered with its current load"));
-    note(says("is still registered", isListed(key)));
+      record(broken("work-finishes", "is not registered with its current load"));
+    record(says("is still registered", isListed(key)));
     if (rng.chance(200_000)) {
       process.kill();
       return says("dies");

@@ -140,7 +140,7 @@ export function tellParent(model: NaiveJobs, job: NaiveJob, fate: Fate, moment: 
   model.wake(parent, moment, canWait ? Math.ceil(length / 5) : 0);
 }
 
-/** Notes why a child is a dead letter or, without a `reason`, that it is no longer dead. */
+/** Records why a child is a dead letter or, without a `reason`, that it is no longer dead. */
 export function showDeath(model: NaiveJobs, job: NaiveJob, reason?: string): void {
   const parent = parentOf(model, job);
   if (parent === undefined || job.parent === undefined) return;

@@ -459,7 +459,7 @@ export class NaiveJobs {
       this.#return(job, moment);
     } else if (end.type === "failed") this.#fail(job, end.reason, moment);
     else if (end.type === "dead")
-      this.#bury(this.#noteFailure(job, end.reason), end.reason, end.isFinal, moment);
+      this.#bury(this.#recordFailure(job, end.reason), end.reason, end.isFinal, moment);
     else if (end.type === "postponed") this.#postpone(job, moment.time + end.delayMs + 1);
     else if (end.type === "suspended") this.#suspend(job, end, moment);
     else if (end.type === "parked") this.#park(job, id, end, moment);
@@ -792,7 +792,7 @@ export class NaiveJobs {
     const queue = this.queue(job.queue, moment);
     if (reason === undefined) Object.assign(queue, { finishedAt: moment.time, failures: 0 });
     else {
-      this.#noteFailure(job, (job.error = reason));
+      this.#recordFailure(job, (job.error = reason));
       if ((queue.failures += 1) % 10 === 0) queue.rampSince = moment.time;
     }
     job.isSuspended = seen >= headOf(job.journal).length && until > moment.time;
@@ -801,7 +801,7 @@ export class NaiveJobs {
     else this.#return(job, moment);
   }
 
-  #noteFailure(job: NaiveJob, reason: string): NaiveJob {
+  #recordFailure(job: NaiveJob, reason: string): NaiveJob {
     const reasons = [...(job.failed?.reasons ?? []), reason].slice(-5);
     job.failed = { reasons, stack: job.stack };
     return job;
@@ -816,7 +816,7 @@ export class NaiveJobs {
     const { maxAttempts = queue.settings.maxAttempts, baseMs = queue.settings.baseMs } = own;
     const maxMs = own.maxMs ?? Math.max(queue.settings.maxMs, own.baseMs ?? 0);
     job.error = isShared ? reasonOfSharedLoss(cause, maxAttempts) : cause;
-    this.#noteFailure(job, job.error);
+    this.#recordFailure(job, job.error);
     if (isShared) job.isCleared = false;
     if (isShared && maxAttempts > 1 && job.sharedLosses < 8) job.sharedLosses += 1;
     else if (job.attempt - job.sharedLosses >= maxAttempts)

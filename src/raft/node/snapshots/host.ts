@@ -20,6 +20,6 @@ export interface SnapshotHost extends Host {
   readonly isStateWithheld: boolean;
   /** Queues a peer's message for the core's next turn, unless the inbox is full. */
   deliver(message: Message): void;
-  /** Notes that a part of a long message has arrived. It needs no turn: only the response to the next heartbeat depends on it. */
+  /** Records that a part of a long message has arrived. It needs no turn: only the response to the next heartbeat depends on it. */
   onProgress(from: NodeId): void;
 }

@@ -82,7 +82,7 @@ export class Incoming {
     this.#node.deliver({ type: "InstallSnapshot", from, to, term, snapshot });
   }
 
-  /** Notes the leader, and drops an incomplete snapshot that is no longer needed. */
+  /** Records the leader, and drops an incomplete snapshot that is no longer needed. */
   settle(): void {
     const { leader, currentTerm, commitIndex } = this.#node.state;
     if (leader !== undefined) [this.#leader, this.#leaderTerm] = [leader, currentTerm];

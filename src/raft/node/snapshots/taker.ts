@@ -327,7 +327,7 @@ export class SnapshotTaker {
     try {
       if (stateMachine.durable !== undefined) {
         this.#flushShare = this.#randomShare();
-        await (this.flushing = stateMachine.durable.flush(index, [verifier.note]));
+        await (this.flushing = stateMachine.durable.flush(index, [verifier.metadata]));
         return taking.isWanted ? { type: "snapshotTaken", id, index, time, compactTo } : undefined;
       }
       let chunk = 0;

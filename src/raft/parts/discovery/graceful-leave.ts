@@ -50,12 +50,12 @@ export class Leaving {
     if (advice !== "last") this.onStayingInstance();
   }
 
-  /** Notes that some instance is not known to be leaving. */
+  /** Records that some instance is not known to be leaving. */
   onStayingInstance(): void {
     this.#hopefulAt = this.#settings.clock.now();
   }
 
-  /** Notes an address or a name that does not answer. It may hide a successor, but may also be out of date for good. */
+  /** Records an address or a name that does not answer. It may hide a successor, but may also be out of date for good. */
   onSearch(silent: string | undefined): void {
     const isOver =
       this.#advice.advice === "last" && this.#since(this.startedAt) >= LAST_COPIES_WAIT;

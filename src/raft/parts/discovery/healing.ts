@@ -61,7 +61,7 @@ export class Healing {
     this.leadership = leadership;
   }
 
-  /** Notes a report. Returns the advice for an instance that is leaving. */
+  /** Records a report. Returns the advice for an instance that is leaving. */
   onPresence(presence: Presence): LeavingAdvice | undefined {
     const { from, leavingMs } = presence;
     const isLeaving = leavingMs !== undefined;
@@ -99,7 +99,7 @@ export class Healing {
     });
   }
 
-  /** Notes which members keep up and which are sick, and forgets the strangers that have stopped reporting. */
+  /** Records which members keep up and which are sick, and forgets the strangers that have stopped reporting. */
   #observe(now: number): void {
     const { state } = this.#node.raft;
     const { electionTimeoutMs, id: self } = this.#settings.raft;

@@ -263,14 +263,14 @@ export class Checks {
     const time = Math.max(0, Math.floor(this.#settings.clock.wallTime()));
     const verdict = verdictOf(configuration, check.findings, this.#host.last());
     const verification = { ...verdict, ...check.request, time };
-    this.#noteCosts(check.costs);
+    this.#recordCosts(check.costs);
     this.#endedAt = now;
     this.#check = undefined;
     for (const caller of this.#callers.splice(0)) caller.resolve(verification);
     this.#announce(withoutKeys(verification), now);
   }
 
-  #noteCosts(costs: readonly CheckCost[]): void {
+  #recordCosts(costs: readonly CheckCost[]): void {
     const { load, logger } = this.#settings;
     const [{ heldMs }, wasCheap] = [CHEAP, this.isCheap];
     // The median, because a pause of one process must not end the cheap checks for a day.

@@ -11,7 +11,7 @@ import { membersOf } from "../../core/membership.ts";
 import { configurationOf } from "../../core/state.ts";
 import type { LogIndex, NodeId } from "../../core/types.ts";
 import type { RaftError } from "../../errors.ts";
-import type { NoteChange } from "../../interfaces/state-machine.ts";
+import type { MetadataChange } from "../../interfaces/state-machine.ts";
 import type {
   ChecksumRequest,
   VerdictMessage,
@@ -25,9 +25,9 @@ import { IN_DOUBT, MISSED, Reading } from "./checksum.ts";
 import { describeVerification, isDamaged, verdictFor } from "./verdict.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
 
-/** Format of the note in which a durable state saves the last result. So a restart neither ends a quarantine nor delays the next check. */
-const noteRule = namedFields({ verification: verificationRule, isOwn: trueOrFalse });
-export const VERIFIER_NOTE = "verification";
+/** Format of the metadata entry in which a durable state saves the last result. So a restart neither ends a quarantine nor delays the next check. */
+const metadataRule = namedFields({ verification: verificationRule, isOwn: trueOrFalse });
+export const VERIFIER_KEY = "verification";
 
 export class Verifier implements Part {
   readonly moment = "after sending";
@@ -48,13 +48,13 @@ export class Verifier implements Part {
   #reading: Reading | undefined;
   /** Whether this member's strikes (failed checks) in the last result apply to its current state, and not to a state that was replaced. */
   #isOwn = false;
-  /** Whether `#isOwn` is only assumed. A state in memory saves no note, so it is unknown whether its fault survived a restart. */
+  /** Whether `#isOwn` is only assumed. A state in memory saves no metadata, so it is unknown whether its fault survived a restart. */
   #isAssumed = false;
   /** The last check in which the present state of this member took part. */
   #attended: Verification | undefined;
 
-  /** `note` is the one that the member has found at its start. */
-  constructor(settings: PartSettings, node: Host, note: Uint8Array | undefined) {
+  /** `metadata` is the entry that the member has found at its start. */
+  constructor(settings: PartSettings, node: Host, metadata: Uint8Array | undefined) {
     this.#settings = settings;
     this.#node = node;
     this.checks = new Checks(settings, {
@@ -63,8 +63,12 @@ export class Verifier implements Part {
       isKnown: (id) => id === settings.raft.id || node.members.introductionOf(id) !== undefined,
       send: (message) => this.#send(message),
     });
-    if (note === undefined) return;
-    const { verification, isOwn } = unpackChecked(noteRule, "note of the state", decode(note));
+    if (metadata === undefined) return;
+    const { verification, isOwn } = unpackChecked(
+      metadataRule,
+      "metadata of the state",
+      decode(metadata),
+    );
     this.#adopt(verification, isOwn);
   }
 
@@ -108,12 +112,12 @@ export class Verifier implements Part {
     };
   }
 
-  /** The note for the next flush. It also replaces that of another member, which a restored state can have. */
-  get note(): NoteChange {
+  /** The metadata entry for the next flush. It also replaces that of another member, which a restored state can have. */
+  get metadata(): MetadataChange {
     const { last: verification } = this;
     return [
-      VERIFIER_NOTE,
-      verification && encode(pack(noteRule, { verification, isOwn: this.#isOwn })),
+      VERIFIER_KEY,
+      verification && encode(pack(metadataRule, { verification, isOwn: this.#isOwn })),
     ];
   }
 

@@ -140,7 +140,7 @@ export class FlowCalls {
     return promise;
   }
 
-  /** Notes that the journal has a new entry for a call. */
+  /** Records that the journal has a new entry for a call. */
   onEntry(label: Label): void {
     const call = this.open.get(keyOf(label));
     if (call !== undefined) this.#place(call);

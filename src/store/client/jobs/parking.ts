@@ -47,7 +47,7 @@ export class Parkings {
     return { type: "parked", isMismatch: true, reason };
   }
 
-  /** Notes a step that needs other code. */
+  /** Records a step that needs other code. */
   add(step: StepAttempt, entry: NewEntry): void {
     const subject = `the ${isReversal(entry) ? "undo of the " : ""}step ${format(entry.name)}`;
     const runs = step.attempt + (this.#journal.of(entry)?.parkings ?? 0);

@@ -41,7 +41,7 @@ export class Scheduler {
     else this.#checkAt.set(name, check);
   }
 
-  /** Notes a time on which the members have agreed. */
+  /** Records a time on which the members have agreed. */
   onTime(time: number): void {
     this.#latestTime = Math.max(this.#latestTime, time);
   }

@@ -95,7 +95,7 @@ export class Attendance {
     return packNews(answer);
   }
 
-  /** Notes that this member leads, and has applied the commands of all former leaders. */
+  /** Records that this member leads, and has applied the commands of all former leaders. */
   onLeading(term: number): void {
     this.onTerm(term);
     this.#isLeading = true;

@@ -15,10 +15,10 @@ import {
   missingIn,
   newMigrationsIn,
   releaseOf,
-  schemaNoteRule,
+  schemaSummaryRule,
   tableName,
 } from "../../protocol/releases.ts";
-import type { Release, ReleaseRecord, SchemaNote } from "../../protocol/releases.ts";
+import type { Release, ReleaseRecord, SchemaSummary } from "../../protocol/releases.ts";
 import type { VersionedValue } from "../../protocol/results.ts";
 import { inspectRow, INVALID_ROW_ADVICE, passedBy } from "../../protocol/rows.ts";
 import { fromStored, isStoredText, lengthOf, prefixIn, sameValue } from "../../protocol/values.ts";
@@ -26,11 +26,11 @@ import type { PlainValue, StoredValue } from "../../protocol/values.ts";
 import { entriesOf, TOO_LONG } from "../../state/indexes.ts";
 import {
   compare,
-  coversNote,
+  coversSummary,
   differences,
   missedIn,
   nameOf,
-  noteOn,
+  summarize,
   questionOn,
   readingFrom,
   Shapes,
@@ -77,7 +77,7 @@ export const reportRule = fields({
   /** Whether the rows were validated. All findings of the kinds `"change"` and `"rename"` are known before that. */
   isDone: trueOrFalse,
   findings: arrayOf(findingRule),
-  schemas: arrayOf(schemaNoteRule),
+  schemas: arrayOf(schemaSummaryRule),
 });
 
 export type Report = Accepted<typeof reportRule>;
@@ -157,7 +157,7 @@ export class Check {
     await this.#awaitSecondRun();
     for (const sample of this.#samples) {
       this.#checkMigrations(sample, true);
-      // The note on the old schema can lack a default.
+      // The summary of the old schema can lack a default.
       for (const name of this.#source.leader ? [] : missedIn(sample)) {
         const text = `a migration reads ${tableName(sample.table.prefix)}.${name}, which rows lack`;
         this.#add("hint", `${text}: if the old schema has a default, fill it in first`, sample.key);
@@ -182,11 +182,11 @@ export class Check {
     this.#findings = new Map(findings);
     this.#compare(this.#comparable, []);
     const isEnough = [...this.#coverage].every(([table, { isWhole }]) => {
-      const [note, own] = [
-        this.#noteOf(table.prefix),
+      const [summary, own] = [
+        this.#summaryOf(table.prefix),
         this.#samples.filter((each) => each.table === table),
       ];
-      return isWhole || note === undefined || coversNote(note, own);
+      return isWhole || summary === undefined || coversSummary(summary, own);
     });
     const report = isEnough ? this.#report(false) : undefined;
     [this.#findings, this.#counts, this.#samples] = [findings, counts, samples];
@@ -237,12 +237,12 @@ export class Check {
 
   #hasSchema({ prefix, parse }: MachineTable): boolean {
     return (
-      (parse ?? this.#noteOf(prefix)) !== undefined ||
+      (parse ?? this.#summaryOf(prefix)) !== undefined ||
       this.#source.leader?.schemas.includes(prefix) === true
     );
   }
 
-  #noteOf(prefix: string): SchemaNote | undefined {
+  #summaryOf(prefix: string): SchemaSummary | undefined {
     return this.#source.record.schemas?.find((each) => each.prefix === prefix);
   }
 
@@ -256,7 +256,7 @@ export class Check {
     );
   }
 
-  /** Compares the defaults of some rows with those of a second read, and with those of the leader or else of the note. */
+  /** Compares the defaults of some rows with those of a second read, and with those of the leader or else of the summary. */
   #compare(samples: readonly Sample[], readings: readonly Reading[]): void {
     for (const sample of samples) {
       const { table, key, value, found } = sample;
@@ -271,9 +271,9 @@ export class Check {
           key,
         );
       }
-      const note = this.#noteOf(table.prefix);
+      const summary = this.#summaryOf(table.prefix);
       const reading =
-        readings.find((each) => each.key === key) ?? (note && readingFrom(note, sample));
+        readings.find((each) => each.key === key) ?? (summary && readingFrom(summary, sample));
       if (reading === undefined) continue;
       const { lost, added } = compare(sample, reading, unstable);
       const migration = table.migrations[reading.passed]?.name;
@@ -282,7 +282,7 @@ export class Check {
         : `has changed or is gone, which would change stored rows: keep it, or store the old value with a migration. ${OR_ACCEPT}`;
       for (const { name, values } of lost) {
         const subject = `the default of ${label}.${name}`;
-        if (!migration && values[1] === undefined && note?.wereOptional.includes(name))
+        if (!migration && values[1] === undefined && summary?.wereOptional.includes(name))
           this.#add("hint", `${subject} is gone, so the field is optional again`, key);
         else this.#add("default", `${subject} ${problem}`, key, values);
       }
@@ -327,7 +327,7 @@ export class Check {
     const indexes = limitMs === Infinity ? table.indexes : [];
     /** Hashes of the unique entries, which need about 40 bytes per row. */
     const taken = new Set<number>();
-    const [shapes, note] = [new Shapes(), this.#noteOf(prefix)];
+    const [shapes, summary] = [new Shapes(), this.#summaryOf(prefix)];
     const scanned = (this.#scanned = { table: label, kind, rows: 0 });
     const coverage: Coverage = { isWhole: true, index: 0 };
     this.#coverage.set(table, coverage);
@@ -349,7 +349,7 @@ export class Check {
         passed < table.migrations.length ? "correct the migration or the row" : INVALID_ROW_ADVICE;
       if (found.problem !== undefined)
         this.#add(kind, `a row of ${label} ${found.problem}: ${advice}`, key);
-      else if (shapes.takes(sample, data, note)) {
+      else if (shapes.takes(sample, data, summary)) {
         this.#samples.push(sample);
         if (kind === "change" || found.defaults?.length) this.#sampledAt = this.#clock.now();
       }
@@ -461,9 +461,9 @@ export class Check {
     const schemas = [...this.#coverage].flatMap(([table, coverage]) => {
       if (table.parse === undefined) return [];
       const samples = this.#samples.filter((each) => each.table === table);
-      const [note, isCut] = noteOn(table, samples, coverage, this.#noteOf(table.prefix));
+      const [summary, isCut] = summarize(table, samples, coverage, this.#summaryOf(table.prefix));
       if (isCut) this.#addLimit(table, "can tell later releases only some of the defaults");
-      return note;
+      return summary;
     });
     return { isDone, findings: [...this.#findings.values()], schemas };
   }

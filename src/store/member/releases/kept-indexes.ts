@@ -62,8 +62,8 @@ export class KeptIndexes {
     this.#run = undefined;
   }
 
-  /** Notes the changes of a command, and returns them. They are tried later, because `apply` runs no code of the application. */
-  note(changes: Iterable<KeyChange>): Iterable<KeyChange> {
+  /** Records the changes of a command, and returns them. They are tried later, because `apply` runs no code of the application. */
+  record(changes: Iterable<KeyChange>): Iterable<KeyChange> {
     if (this.#run === undefined || !this.#tables.some(this.#isAhead)) return changes;
     const all = [...changes];
     for (const change of all)

@@ -95,7 +95,7 @@ export class Rollout {
     return notYet("leader", `the leader cannot run the call, because ${why}`);
   }
 
-  /** Notes the call of a command that the active release lacks. Returns an error if waiting is pointless. */
+  /** Records the call of a command that the active release lacks. Returns an error if waiting is pointless. */
   onUnknownCommand(call: StoreCommand<"call" | "finish-call">): NotYet | RaftError {
     const [name, { active }] = [callName(call), this.record];
     const other = this.instances?.find(({ release }) => release?.commands.includes(name))?.release;
@@ -197,7 +197,7 @@ export class Rollout {
         `hands over to ${successor}, because this member ${this.describe() ?? "is not ready"}`,
       );
     if (!this.isActive || active === undefined) return undefined;
-    const schemas = this.#newNotes(instances);
+    const schemas = this.#newSummaries(instances);
     if (this.record.term === term && schemas === undefined) return undefined;
     // Its stamp would otherwise also date the last commands before an outage, which have the same cluster time.
     if (time === this.#ledSince) return undefined;
@@ -205,8 +205,8 @@ export class Rollout {
     return { type: "take-over", term, ...(schemas && { schemas }) };
   }
 
-  /** Returns the notes on the schemas if they have changed. The instance that has started last has seen most of what older code wrote. */
-  #newNotes(instances: readonly KnownInstance[]): Report["schemas"] | undefined {
+  /** Returns the summaries of the schemas if they have changed. The instance that has started last has seen most of what older code wrote. */
+  #newSummaries(instances: readonly KnownInstance[]): Report["schemas"] | undefined {
     const { active, schemas: former = [] } = this.record;
     const own = instances
       .filter((each) => each.isReady && !each.isSilent && each.release?.id === active?.id)

@@ -4,7 +4,7 @@
  *
  * Comparing the defaults themselves would fail: a migration can store the old value, move it, or overlook it.
  *
- * If no old code is left to ask, a `SchemaNote` in the replicated state answers in its place. It cannot replace the leader, because it knows
+ * If no old code is left to ask, a `SchemaSummary` in the replicated state answers in its place. It cannot replace the leader, because it knows
  * neither the rows that were imported since its check, nor the branches of a union.
  */
 
@@ -13,7 +13,7 @@ import type { MachineTable } from "../../protocol/define-machine.ts";
 import { attempt } from "../../protocol/error-fields.ts";
 import { bare, isSame, snapshotOf } from "../../protocol/hidden-fields.ts";
 import { dataIn, isPlainObject } from "../../protocol/plain-data.ts";
-import type { SchemaNote } from "../../protocol/releases.ts";
+import type { SchemaSummary } from "../../protocol/releases.ts";
 import { fitOf, inspectRow, type Inspection } from "../../protocol/rows.ts";
 import { fromStored, toStored, valueToJson } from "../../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../../protocol/values.ts";
@@ -22,8 +22,8 @@ import type { PlainValue, StoredValue } from "../../protocol/values.ts";
 const MAX_SAMPLES = 50;
 const MAX_FIELDS = 200;
 
-/** Maximum length of the defaults in a note, as JSON. */
-const NOTE_LENGTH = 8192;
+/** Maximum length of the defaults in a summary, as JSON. */
+const SUMMARY_LENGTH = 8192;
 
 /** Matches a date, a year or a timestamp. Such a default can come from the clock, and must not hold a restart on the next day. */
 const MOMENT = /\$date|\b20[2-9]\d\b|\d{10}/;
@@ -43,7 +43,7 @@ export interface Sample {
   readonly found: Inspection;
 }
 
-/** Whether a scan has read all rows, and the `index` for its `SchemaNote`. */
+/** Whether a scan has read all rows, and the `index` for its `SchemaSummary`. */
 export interface Coverage {
   isWhole: boolean;
   index: number | undefined;
@@ -83,13 +83,13 @@ export class Shapes {
   readonly #taken = new Map<string, readonly string[]>();
 
   /** Each reason has its own limit, so that many shapes do not crowd out the only row that lacks a field. `data` is the stored row. */
-  takes(sample: Sample, data: unknown, note: SchemaNote | undefined): boolean {
+  takes(sample: Sample, data: unknown, summary: SchemaSummary | undefined): boolean {
     const { key, found } = sample;
     const { defaults = [], steps } = found;
     const objects = objectsIn(data, "", 0, []);
     const unseen = objects.filter(([path, names]) => !isSameList(this.#taken.get(path), names));
     const traits: (readonly [reason: string, trait: string])[] = [
-      ...(note ? effectsOf(note, sample) : []).map((name) => ["effect", `${name}!`] as const),
+      ...(summary ? effectsOf(summary, sample) : []).map((name) => ["effect", `${name}!`] as const),
       ...defaults.map(([path]) => ["default", nameOf(path)] as const),
       ...unseen.map(([path, names, depth]) => [`${depth}`, `${path} ${names.join()}`] as const),
       // Values matter, too: they choose the branch of a union or of a migration.
@@ -160,15 +160,15 @@ export function readingOf(table: MachineTable, question: Question): Reading | un
   };
 }
 
-/** Returns the note on the own schema, and whether it leaves out defaults. Keeps the `former` defaults if rows were not read. */
-export function noteOn(
+/** Returns the summary of the own schema, and whether it leaves out defaults. Keeps the `former` defaults if rows were not read. */
+export function summarize(
   table: MachineTable,
   samples: readonly Sample[],
   { index, isWhole }: Coverage,
-  former: SchemaNote | undefined,
-): [SchemaNote, boolean] {
+  former: SchemaSummary | undefined,
+): [SchemaSummary, boolean] {
   const [passed, declared] = [table.migrations.length, declaredIn(table)];
-  const note = { prefix: table.prefix, passed, declared, wereOptional: [], defaults: [] };
+  const summary = { prefix: table.prefix, passed, declared, wereOptional: [], defaults: [] };
   const found = samples.flatMap((each) => listed(each.found.defaults, true));
   // A row that is unread, or imported later, can need the other defaults.
   const row = samples[0]?.found.output;
@@ -183,10 +183,10 @@ export function noteOn(
     ...new Map([...unused, ...unread, ...found].map((each) => [nameOf(each.path), each])).values(),
   ];
   let length = 0;
-  const fitting = all.filter((each) => (length += JSON.stringify(each).length) <= NOTE_LENGTH);
-  // The note must not hold the code that it describes, whose defaults can be random or depend on other fields.
+  const fitting = all.filter((each) => (length += JSON.stringify(each).length) <= SUMMARY_LENGTH);
+  // The summary must not hold the code that it describes, whose defaults can be random or depend on other fields.
   const varying = samples.flatMap((sample) => {
-    const reading = readingFrom({ ...note, defaults: fitting }, sample);
+    const reading = readingFrom({ ...summary, defaults: fitting }, sample);
     return reading ? compare(sample, reading, new Set()).lost.map(({ name }) => name) : [];
   });
   const defaults = fitting.map((each) =>
@@ -199,31 +199,31 @@ export function noteOn(
       (former?.declared.includes(name) && !fills(former.defaults, name) && fills(sure, name)),
   );
   const seen = sure.length > 0 && index !== undefined && { index };
-  return [{ ...note, wereOptional, defaults, ...seen }, defaults.length < all.length];
+  return [{ ...summary, wereOptional, defaults, ...seen }, defaults.length < all.length];
 }
 
-/** Answers the question about a sample with the note on the former schema. */
-export function readingFrom(note: SchemaNote, sample: Sample): Reading | undefined {
+/** Answers the question about a sample with the summary of the former schema. */
+export function readingFrom(summary: SchemaSummary, sample: Sample): Reading | undefined {
   const { table, key, value, modifiedIndex, passed, found } = sample;
-  const stored = [value, ...(found.steps ?? [])][note.passed - passed];
+  const stored = [value, ...(found.steps ?? [])][summary.passed - passed];
   if (stored === undefined) return undefined;
   const data = fromStored(stored);
-  const missed = missedIn({ ...sample, value: stored, passed: note.passed });
+  const missed = missedIn({ ...sample, value: stored, passed: summary.passed });
   // Without a new migration, this may be a restart of the same code.
-  const counts = ({ json }: SchemaNote["defaults"][number]): boolean =>
-    table.migrations.length > note.passed ||
-    (modifiedIndex <= (note.index ?? Infinity) && !MOMENT.test(json));
-  const defaults = note.defaults
+  const counts = ({ json }: SchemaSummary["defaults"][number]): boolean =>
+    table.migrations.length > summary.passed ||
+    (modifiedIndex <= (summary.index ?? Infinity) && !MOMENT.test(json));
+  const defaults = summary.defaults
     .filter((each) => (each.isSure ? counts(each) : missed.includes(nameOf(each.path))))
     .flatMap(({ path, json }) => gapsIn(data, path).map((gap) => [gap, dataIn(json)]));
-  const own = found.defaults?.length ? declaredIn(table) : note.declared;
-  const gone = note.declared.filter((name) => !own.includes(name));
+  const own = found.defaults?.length ? declaredIn(table) : summary.declared;
+  const gone = summary.declared.filter((name) => !own.includes(name));
   const [question] = gone.length > 0 ? questionOn(sample) : [];
   const ignored = question ? [...question.stripped, ...question.unchecked].map(nameOf) : [];
   return {
     key,
     json: valueToJson(data),
-    passed: note.passed,
+    passed: summary.passed,
     defaults: valueToJson(defaults),
     known: ignored.filter((name) => gone.includes(name)),
   };
@@ -284,8 +284,8 @@ export function nameOf(path: Path): string {
   return patternOf(path).join(".");
 }
 
-/** Returns whether some of these rows need each default that rows needed when the note was written. */
-export function coversNote({ defaults }: SchemaNote, samples: readonly Sample[]): boolean {
+/** Returns whether some of these rows need each default that rows needed when the summary was written. */
+export function coversSummary({ defaults }: SchemaSummary, samples: readonly Sample[]): boolean {
   const rows = samples.map(({ value }) => fromStored(value));
   return defaults.every(
     ({ path, isSure }) => !isSure || rows.some((row) => gapsIn(row, path).length > 0),
@@ -293,14 +293,14 @@ export function coversNote({ defaults }: SchemaNote, samples: readonly Sample[])
 }
 
 /**
- * Returns the fields that the own code would read differently if a row had the defaults of the note. Only a few rows of a shape may take
+ * Returns the fields that the own code would read differently if a row had the defaults of the summary. Only a few rows of a shape may take
  * the branch of a union or a migration that loses a default. This finds them, and `compare` judges them.
  */
-function effectsOf(note: SchemaNote, { table, key, value, passed, found }: Sample): string[] {
-  const stored = [value, ...(found.steps ?? [])][note.passed - passed];
+function effectsOf(summary: SchemaSummary, { table, key, value, passed, found }: Sample): string[] {
+  const stored = [value, ...(found.steps ?? [])][summary.passed - passed];
   // A default that the own schema fills in is a trait already.
   const own = found.steps ? [] : (found.defaults ?? []).map(([path]) => nameOf(path));
-  const open = note.defaults.filter(({ path }) => !own.includes(nameOf(path)));
+  const open = summary.defaults.filter(({ path }) => !own.includes(nameOf(path)));
   if (stored === undefined || open.length === 0) return [];
   const data = fromStored(stored);
   const gaps = open.flatMap(({ path, json }) =>
@@ -308,7 +308,7 @@ function effectsOf(note: SchemaNote, { table, key, value, passed, found }: Sampl
   );
   const filled = gaps.length === 0 ? undefined : attempt(() => toStored(withFields(data, gaps)));
   if (filled === undefined) return [];
-  const other = inspectRow(table, key.slice(table.prefix.length), filled, note.passed);
+  const other = inspectRow(table, key.slice(table.prefix.length), filled, summary.passed);
   return differences(readIn(found, value), readIn(other, filled)).map(nameOf);
 }
 
@@ -330,7 +330,7 @@ function gapsIn(data: unknown, [first, ...rest]: Path, path: Path = []): readonl
   );
 }
 
-function listed(filled: readonly Field[] = [], isSure = false): SchemaNote["defaults"] {
+function listed(filled: readonly Field[] = [], isSure = false): SchemaSummary["defaults"] {
   return filled.flatMap(
     ([path, value]) =>
       attempt(() => ({
@@ -341,7 +341,7 @@ function listed(filled: readonly Field[] = [], isSure = false): SchemaNote["defa
   );
 }
 
-function fills(defaults: SchemaNote["defaults"], name: string): boolean {
+function fills(defaults: SchemaSummary["defaults"], name: string): boolean {
   return defaults.some(({ path }) => nameOf(path) === name);
 }
 

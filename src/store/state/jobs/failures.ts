@@ -3,8 +3,8 @@
 import { MAX_FAILURES, type JobStatus } from "../../protocol/jobs.ts";
 import type { Job } from "./records.ts";
 
-/** Notes that the present attempt has failed, at a cluster time. Only the last failure keeps its stack. */
-export function noteFailure(job: Job, reason: string, time: number): void {
+/** Records that the present attempt has failed, at a cluster time. Only the last failure keeps its stack. */
+export function recordFailure(job: Job, reason: string, time: number): void {
   const earlier = (job.failures ?? [])
     .slice(1 - MAX_FAILURES)
     .map((each) => ({ time: each.time, reason: each.reason }));

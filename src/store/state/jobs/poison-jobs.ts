@@ -41,7 +41,7 @@ export function reasonOfSharedLoss(reason: string, maxAttempts: number): string 
   return `${reason}. The job was interrupted together with others and may be innocent. It was not repeated, because it allows only one attempt`;
 }
 
-/** Notes that a job was lost together with others. Returns false if its attempt counts nevertheless. */
+/** Records that a job was lost together with others. Returns false if its attempt counts nevertheless. */
 export function excuse(job: Job, maxAttempts: number): boolean {
   const { sharedLosses = 0 } = job;
   job.isCleared &&= false;

@@ -30,7 +30,7 @@ type Starts = readonly [latest: number, count: number];
 export interface Pace {
   /** Number of jobs that were started since the queue exists. */
   started: number;
-  /** The recent starts, the latest last. They are only noted while the queue has a rate limit. */
+  /** The recent starts, the latest last. They are only recorded while the queue has a rate limit. */
   starts: readonly Starts[];
   /** The time of the last start, and the number of starts at that time. */
   step: Starts;
@@ -79,7 +79,7 @@ export function endOfRest(
   return atLimit("startsPerStep", Math.min(count, running) >= startsPerStep) ? time + REST_MS : 0;
 }
 
-/** Notes that a job has started. */
+/** Records that a job has started. */
 export function onStart(queue: PacedQueue, time: number): void {
   queue.started += 1;
   queue.step = [time, queue.step[0] === time ? queue.step[1] + 1 : 1];
@@ -97,13 +97,13 @@ export function newPace(time: number): Pace {
   return { started: 0, starts: [], step: [0, 0], finishedAt: time, rampSince: time, failures: 0 };
 }
 
-/** Notes that a job has finished. */
+/** Records that a job has finished. */
 export function onSuccess(queue: Pace, time: number): void {
   queue.finishedAt = time;
   queue.failures = 0;
 }
 
-/** Notes that an attempt has failed. */
+/** Records that an attempt has failed. */
 export function onFailure(queue: Pace, time: number): void {
   queue.failures += 1;
   if (queue.failures < MAX_FAILURES) return;

@@ -138,7 +138,7 @@ async function save(given: string, flags: SaveFlags): Promise<void> {
     report(
       `Left ${counted(foreign, "foreign file")}: backups of other clusters, or unreadable ones.`,
     );
-  if (saved.stateMachine === STORE_NAME) await noteTime(flags, saved.createdAt);
+  if (saved.stateMachine === STORE_NAME) await recordTime(flags, saved.createdAt);
 }
 
 /** Returns the paths of the files that are named like a finished or a killed backup, newest first. */
@@ -170,7 +170,7 @@ async function ownOf(
 }
 
 /** Records the time of the backup in the store, for the metrics. A failure, such as a full disk, does not affect the backup. */
-async function noteTime(flags: ClientFlags, createdAt: number): Promise<void> {
+async function recordTime(flags: ClientFlags, createdAt: number): Promise<void> {
   const { credentials, ...options } = clientSettings(flags);
   const db = connect({ ...options, link: new TcpClientLink(credentials) });
   await db.put("_backup", createdAt).catch((error: unknown) => {

@@ -40,8 +40,10 @@ async function empty(client: Client, queue: string): Promise<Output> {
 async function destroy(client: Client, queue: string): Promise<Output> {
   const destroyed = await client.queue(queue).destroy();
   const isUsed = (await client.listQueues()).some(({ name }) => name === queue);
-  const note = isUsed ? " A program still uses it, so it exists again, with default settings." : "";
-  const text = `Destroyed the queue ${JSON.stringify(queue)}.${note}`;
+  const remark = isUsed
+    ? " A program still uses it, so it exists again, with default settings."
+    : "";
+  const text = `Destroyed the queue ${JSON.stringify(queue)}.${remark}`;
   return { text, json: { destroyed }, isEmpty: !destroyed };
 }
 

@@ -319,9 +319,9 @@ function toText(reports: readonly Report[]): string {
       ? [`${reply.status.id} has answered through ${reply.through}, and not at its own address.`]
       : [],
   );
-  const notes = reports.flatMap((reply) =>
-    "status" in reply && reply.status.note !== undefined
-      ? [`${reply.status.id} ${visible(reply.status.note)}.`]
+  const statusRemarks = reports.flatMap((reply) =>
+    "status" in reply && reply.status.remark !== undefined
+      ? [`${reply.status.id} ${visible(reply.status.remark)}.`]
       : [],
   );
   const [check] = reports
@@ -342,8 +342,8 @@ function toText(reports: readonly Report[]): string {
         each.currentTerm >= currentTerm,
     );
   if (members.length > 0 && members.every((each) => each.role !== "leader" && knowsNoLeader(each)))
-    notes.push("No member leads. To see why: quorate members");
-  return [...decorated, ...remarks, ...notes, ...remarksOnCheck(check)].join("\n");
+    statusRemarks.push("No member leads. To see why: quorate members");
+  return [...decorated, ...remarks, ...statusRemarks, ...remarksOnCheck(check)].join("\n");
 }
 
 function rowOf(reply: Report): readonly string[] {

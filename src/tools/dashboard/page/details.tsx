@@ -7,25 +7,25 @@ import type {
   LockHolder,
   LockList,
   LockState,
-  Note,
+  TimelineEvent,
   TwoPhaseList,
 } from "../state.ts";
 import { duration, timeOfDay } from "./format.ts";
 
 /** Only the key-value store has transactions and locks. */
-export function Details({ stateMachine, twoPhase, locks, notes, now }: DashboardState) {
+export function Details({ stateMachine, twoPhase, locks, events, now }: DashboardState) {
   const isStore = stateMachine?.isStore === true;
   return (
     <div id="details">
       {isStore && twoPhase !== undefined && <TwoPhase {...twoPhase} />}
       {isStore && <Locks list={locks} />}
-      <Section id="notes" title="Events">
+      <Section id="events" title="Events">
         <ol role="list">
-          {notes.map((note) => (
-            <Event key={`${note.at} ${note.text}`} {...note} now={now} />
+          {events.map((event) => (
+            <Event key={`${event.at} ${event.text}`} {...event} now={now} />
           ))}
         </ol>
-        {notes.length === 0 && <p class="empty">Nothing has happened so far.</p>}
+        {events.length === 0 && <p class="empty">Nothing has happened so far.</p>}
       </Section>
     </div>
   );
@@ -91,7 +91,7 @@ function textOf(all: readonly LockHolder[]): string {
   return all.map(({ durationMs, process }) => `${process} for ${duration(durationMs)}`).join(", ");
 }
 
-function Event({ at, now, text, type }: Note & { now: number }) {
+function Event({ at, now, text, type }: TimelineEvent & { now: number }) {
   // Computed once, because the delay of each answer would make it jump.
   const [time] = useState(() => timeOfDay(now - at));
   return (

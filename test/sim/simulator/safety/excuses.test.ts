@@ -19,11 +19,11 @@ test("an excuse needs its event in this run, and only an allowed one is counted"
 
 test("an event from before a call does not excuse the call", () => {
   const excuses = new Excuses();
-  excuses.note("failed disk");
+  excuses.record("failed disk");
   const during = excuses.watch();
   expect(excuses.allow("failedDisk", during)).toBe(false);
 
-  excuses.note("failed disk");
+  excuses.record("failed disk");
 
   expect(excuses.allow("failedDisk", during)).toBe(true);
 });

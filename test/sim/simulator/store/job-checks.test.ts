@@ -84,7 +84,7 @@ test("a handler that begins without a valid claim on its job violates exclusive-
   const finish = startWorker();
   begin("a", 1);
   // From an earlier cluster.
-  ghost.excuses.note("new cluster");
+  ghost.excuses.record("new cluster");
   begin("b", 1);
   expect(properties).toEqual([]);
   begin("a", 2);

@@ -79,7 +79,7 @@ test("a client that still believes to hold a lock that it has lost violates excl
 
   expect(violatedBy(holds(held))).toEqual(["exclusive-locks"]);
   expect(violatedBy(holds(held), "former")).toEqual(["exclusive-locks"]);
-  ghost.excuses.note("new cluster");
+  ghost.excuses.record("new cluster");
   expect(violatedBy(holds(held), "former")).toEqual([]);
   ghost.excuses.onClock(0, { byMs: 1000 });
   expect(violatedBy(holds(held))).toEqual([]);

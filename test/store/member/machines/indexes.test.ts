@@ -579,7 +579,7 @@ describe("store rule 237: declaring an index builds it", () => {
     await done(cluster.node("n4").ready());
 
     expect(await done(users.perCity.get("Oslo"))).toBe(3);
-    expect((await done(db.waitForLeader())).note).toBeUndefined();
+    expect((await done(db.waitForLeader())).remark).toBeUndefined();
   });
 
   test("an old duplicate holds the first instance with the index, until it is corrected @slow", async () => {
@@ -607,7 +607,7 @@ describe("store rule 237: declaring an index builds it", () => {
 
     await deploy("n1", [people], 3000);
 
-    expect((await done(db.status())).note).toContain(
+    expect((await done(db.status())).remark).toContain(
       '2 rows, which you must change or delete: "v"',
     );
     for (const email of ["e1", "e4"])

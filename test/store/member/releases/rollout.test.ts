@@ -153,9 +153,9 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     for (const id of ["n2", "n3"]) await deploy(id, [V2]);
     const db = connect("n1");
 
-    expect((await done(db.status())).note).toMatch(/^has the release \w+, while \w+ is active$/);
+    expect((await done(db.status())).remark).toMatch(/^has the release \w+, while \w+ is active$/);
     expect((await done(db.use(V1, { consistency: "local" }).total())).code).toBe("new");
-    expect((await done(db.status())).note).toBeUndefined();
+    expect((await done(db.status())).remark).toBeUndefined();
   });
 
   test("a leader whose successor never takes over accepts writes most of the time", async () => {

@@ -117,7 +117,7 @@ async function* visitMembers(process: Process): AsyncGenerator<Step, Step> {
 /** Visits the leader after the faults, when no request can be lost. */
 async function lastVisit(process: Process): Promise<void> {
   const who = process.rng.below(HOSTILE_CALLERS.length);
-  for await (const step of visit(process, who, true)) process.note(step);
+  for await (const step of visit(process, who, true)) process.record(step);
 }
 
 /** Sends requests over one connection. Returns `undefined` if it gets no session. */

@@ -50,14 +50,14 @@ export async function order(process: Process, signal: AbortSignal): Promise<void
   }
 }
 
-export function chargeHandler({ clock, rng, note }: Process): JobHandler<JobData> {
+export function chargeHandler({ clock, rng, record }: Process): JobHandler<JobData> {
   return async ({ id, idempotencyKey, signal }) => {
     // A cluster that replaces this one can have lost the job, so each cluster has its own provider.
     // The provider must not remember the key from another cluster.
     const check = inModel("one-idempotency-key", ({ checksOf, isExcused }) =>
       isExcused() ? undefined : checksOf(Provider).charge(id, idempotencyKey),
     );
-    note(says(`charges ${id}`, check));
+    record(says(`charges ${id}`, check));
     await pause(clock, rng.below(200), signal);
     if (rng.chance(400_000)) throw new Error("the answer of the provider is lost");
   };

@@ -111,12 +111,12 @@ async function countJobs({ store }: Process): Promise<number> {
 }
 
 /** Adds a check that the worker does not run too many handlers at a time. */
-function counting({ note }: Process, handler: JobHandler<JobData>): JobHandler<JobData> {
+function counting({ record }: Process, handler: JobHandler<JobData>): JobHandler<JobData> {
   let running = 0;
   return async (job, tx) => {
     running += 1;
     if (running > CONCURRENCY)
-      note(broken("exclusive-claims", `runs ${running} handlers at a time`));
+      record(broken("exclusive-claims", `runs ${running} handlers at a time`));
     try {
       await handler(job, tx);
     } finally {
@@ -144,24 +144,24 @@ function keyFor(rng: Rng): string | undefined {
 }
 
 function handlerOf(process: Process): JobHandler<JobData> {
-  const { clock, rng, note, liveLeases } = process;
+  const { clock, rng, record, liveLeases } = process;
   return async (job, tx) => {
     const { id, attempt, data } = job;
     if (isReminder(data.key)) return reminderHandler(rng)(job, tx);
     if (isEdit(data.key)) return editHandler({ clock })(job, tx);
     if (isCharge(id)) return chargeHandler(process)(job, tx);
-    const noteClaim = (verb: string): void => {
-      note(says(`${verb} ${id} (attempt ${attempt})`, hasClaim(id, attempt)));
+    const recordClaim = (verb: string): void => {
+      record(says(`${verb} ${id} (attempt ${attempt})`, hasClaim(id, attempt)));
       if (liveLeases().length === 0)
-        note(broken("exclusive-claims", `${verb} ${id} too long after the last renewal`));
+        record(broken("exclusive-claims", `${verb} ${id} too long after the last renewal`));
     };
-    noteClaim("runs");
+    recordClaim("runs");
     tx.increment(counterOf(id));
     if (data.key !== undefined) tx.append(orderOf(data.key), `${id};`);
     if (endsWithCommand(id)) tx.use(tally).mark(id, rng.chance(150_000));
     else tx.increment(TOTAL_KEY);
     await pause(clock, rng.below(300), job.signal);
-    if (await isNotAborted(clock, job.signal)) noteClaim("still runs");
+    if (await isNotAborted(clock, job.signal)) recordClaim("still runs");
     if (rng.chance(100_000)) return job.retryAfter(rng.below(200));
     if (data.isPoison || rng.chance(100_000)) throw new Error("the job fails");
   };

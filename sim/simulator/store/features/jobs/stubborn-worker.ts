@@ -48,7 +48,7 @@ export async function* workStubbornly(process: Process): AsyncGenerator<Step, St
 }
 
 function handlerOf(process: Process, queue: Queue<Data>): JobHandler<Data> {
-  const { store, clock, rng, note, liveLeases } = process;
+  const { store, clock, rng, record, liveLeases } = process;
   const block = blockerOf(process);
   const readsFirst = rng.chance(500_000);
   return async (job, tx) => {
@@ -62,7 +62,7 @@ function handlerOf(process: Process, queue: Queue<Data>): JobHandler<Data> {
       return;
     }
     const handler = { key: data.key, leases: liveLeases() };
-    note(
+    record(
       says(`begins the handler of ${id}`, (scene) =>
         scene.checksOf(ClaimChecks).onHandlerBegin(handler, scene),
       ),
@@ -71,7 +71,7 @@ function handlerOf(process: Process, queue: Queue<Data>): JobHandler<Data> {
     if (method !== undefined) queue[method](id, CALL).catch(() => undefined);
     const withdrawnMs = rng.between(MAX_WITHDRAWN_MS / 4, MAX_WITHDRAWN_MS);
     await pause(clock, method === undefined ? TIMED_OUT_MS : withdrawnMs);
-    note(
+    record(
       says(`ends the handler of ${id}`, ({ checksOf }) =>
         checksOf(ClaimChecks).onHandlerEnd(handler),
       ),
@@ -80,7 +80,7 @@ function handlerOf(process: Process, queue: Queue<Data>): JobHandler<Data> {
 }
 
 /** Returns a function that blocks the process for a short time. It reports if several such pieces in a row cost the lease (`busy-client-keeps-lease`). */
-function blockerOf({ clock, block, note, liveLeases }: Process): () => void {
+function blockerOf({ clock, block, record, liveLeases }: Process): () => void {
   let pieces = 0;
   return () => {
     const hadLease = liveLeases().length > 0;
@@ -88,7 +88,7 @@ function blockerOf({ clock, block, note, liveLeases }: Process): () => void {
     pieces += 1;
     clock.setTimer(0, () => (pieces = 0));
     if (pieces > 1 && hadLease && liveLeases().length === 0)
-      note(
+      record(
         broken(
           "busy-client-keeps-lease",
           `loses its lease: ${pieces} pieces of ${BLOCK_MS} ms ran as one block`,

@@ -154,7 +154,7 @@ async function readRow(each: Visit, way: (typeof READS)[number], key: string): P
 }
 
 function writeRow(
-  { store, rows, note }: Visit,
+  { store, rows, record }: Visit,
   flow: Flow,
   way: (typeof WRITES)[number],
   name: string,
@@ -168,7 +168,7 @@ function writeRow(
       tx.table(rows).put(key, row);
     } catch (error) {
       if (!isMixed && isRaftError(error) && error.code === "RAFT_OTHER_RELEASE")
-        note(broken("fitting-code-runs", `may not write what it has read: ${error.message}`));
+        record(broken("fitting-code-runs", `may not write what it has read: ${error.message}`));
       throw error;
     }
   };
@@ -194,5 +194,5 @@ function check(
 ): void {
   const [found, expected] = [describePlain(value), describePlain(sent)];
   if (found !== expected)
-    each.note(broken("values-arrive", `gets as ${name} ${differenceOf(found, expected)}`));
+    each.record(broken("values-arrive", `gets as ${name} ${differenceOf(found, expected)}`));
 }

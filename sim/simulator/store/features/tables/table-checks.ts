@@ -139,7 +139,7 @@ export class TableChecks {
     const { id, call, answer } = scene.operation;
     const first = at ?? this.#atStart.get(id) ?? 0;
     const states = new Set(this.#states.slice(first, at && at + 1));
-    // A claim may note each state in which it is true.
+    // A claim may record each state in which it is true.
     // Until a new cluster has committed an entry, a service can still read from the one that it replaces.
     if (first === 0 || [...states].filter(isTrue).length > 0 || scene.isExcused()) return;
     scene.report(property, `${call} ${answer}, which is true at no index from ${first} on`);

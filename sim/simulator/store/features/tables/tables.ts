@@ -291,7 +291,7 @@ function get(each: Visit, client: Visit["store"]): Promise<Step> {
     const { value, expiresInMs } = found;
     const isMortal = expiresInMs !== undefined;
     if (value !== undefined)
-      each.note(
+      each.record(
         claims(
           "migration-keeps-lifetime",
           `finds ${key} ${isMortal ? "with" : "without"} a lifetime`,
@@ -321,7 +321,7 @@ async function follow(each: Visit, onPass: (table: Table) => void): Promise<void
   const ids = new Map<string, unknown>();
   for await (const { changes, index } of each.rows.watch({ signal: each.ending })) {
     const last = new Map(changes.map(({ key, value }) => [key, value]));
-    if (last.size > 0) each.note(sees(each, [...last], index));
+    if (last.size > 0) each.record(sees(each, [...last], index));
     if ([...last].some(([key, row]) => isRow(row) && ids.get(key) === row.id)) onPass(each.table);
     for (const [key, row] of last) ids.set(key, isRow(row) && row.id);
   }

@@ -92,7 +92,7 @@ async function recoverOnly(process: Process): Promise<Step> {
 
 /** Makes one transaction. Its function may throw an error, ignore a failed `prepare`, or not wait for one. */
 async function order(process: Process, orders: TwoPhase): Promise<Step> {
-  const { clock, rng, note } = process;
+  const { clock, rng, record } = process;
   const databases = process.shared(Databases);
   const sources = rng.shuffled(DATABASES).slice(0, rng.chance(100_000) ? 1 : 2);
   const flaw = rng.chance(250_000)
@@ -102,10 +102,10 @@ async function order(process: Process, orders: TwoPhase): Promise<Step> {
   const run = async (tx: TwoPhaseTransaction): Promise<void> => {
     const { id } = tx;
     if (own !== undefined || databases.orders.has(id))
-      note(broken("true-two-phase-outcome", `repeats ${id}`));
+      record(broken("true-two-phase-outcome", `repeats ${id}`));
     own = { id, sources, states: new Map(), isDecided: false };
     databases.orders.set(id, own);
-    note(about([own], `begins ${id}`));
+    record(about([own], `begins ${id}`));
     tx.increment(counterOfOrder(id));
     const prepare = (source: string) => tx.prepare(source, () => undefined);
     if (flaw === "does-not-wait") for (const source of sources) void prepare(source);
@@ -131,12 +131,12 @@ async function order(process: Process, orders: TwoPhase): Promise<Step> {
 }
 
 function ordersOf(
-  { store, shared, clock, rng, ending, note }: Process,
+  { store, shared, clock, rng, ending, record }: Process,
   names: readonly string[],
   survives: Caller["survives"] = () => true,
 ): TwoPhase {
-  const onChange = (changed: Order, text: string): void => note(about([changed], text));
-  const onGivenUp = (left: Order): void => note(about([left], `gives up ${left.id}`, "given-up"));
+  const onChange = (changed: Order, text: string): void => record(about([changed], text));
+  const onGivenUp = (left: Order): void => record(about([left], `gives up ${left.id}`, "given-up"));
   const caller = { clock, rng, ending, survives, onChange, onGivenUp };
   const sources = names.map((name) => [name, shared(Databases).connect(name, caller)] as const);
   return coordinator(store, "orders", Object.fromEntries(sources));

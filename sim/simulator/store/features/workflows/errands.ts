@@ -23,10 +23,10 @@ export async function runErrands(process: Process): Promise<void> {
   ]);
 }
 
-async function errand({ clock, rng, note }: Process, end: string, flow: Flow): Promise<number> {
+async function errand({ clock, rng, record }: Process, end: string, flow: Flow): Promise<number> {
   const check = (text: string, input: number): void => {
     const problemIn = (scene: Scene) => problemOf(scene, flow.id, input);
-    note(says(`${text} of ${flow.id}`, inModel("same-workflow-replay", problemIn)));
+    record(says(`${text} of ${flow.id}`, inModel("same-workflow-replay", problemIn)));
   };
   let result = 0;
   for (const name of ["ask", "fetch", "bring"]) {

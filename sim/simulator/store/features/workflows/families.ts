@@ -89,15 +89,15 @@ async function work(process: Process, signal: AbortSignal): Promise<void> {
 }
 
 /** Reports it if a subject has had another value before. */
-function see({ shared, note }: Process, property: string, subject: string, value: string): void {
+function see({ shared, record }: Process, property: string, subject: string, value: string): void {
   const { seen } = shared(Families);
   const first = seen.get(subject) ?? value;
   seen.set(subject, first);
-  if (value !== first) note(broken(property, `sees ${value} as ${subject}, after ${first}`));
+  if (value !== first) record(broken(property, `sees ${value} as ${subject}, after ${first}`));
 }
 
 async function parent(process: Process, round: number, flow: Flow): Promise<unknown> {
-  const { note, shared } = process;
+  const { record, shared } = process;
   const family = shared(Families).all.get(flow.id) as Family;
   const { id, plot, isHasty } = family;
   const label = `${id}/${round}`;
@@ -109,13 +109,13 @@ async function parent(process: Process, round: number, flow: Flow): Promise<unkn
     const left = model.store.jobs.jobs.find(({ data }) => data === `"${label}/slow"`);
     return left && `undoes ${label} while its child is ${left.state}`;
   });
-  await flow.step("charge", charge, { undo: () => note(says(`undoes ${label}`, isAlone)) });
+  await flow.step("charge", charge, { undo: () => record(says(`undoes ${label}`, isAlone)) });
   const add = async (name: string): Promise<void> => {
     // `no-shared-blame` would blame a lost process for a cancellation at the same moment.
     const options = { ...RETRIES, priority: "high", group: name } as const;
     const result = await flow.child(name, CHILDREN, `${label}/${name}`, options);
     if (result !== `${label}/${name}`)
-      note(broken("child-added-once", `gets ${String(result)} in ${label}`));
+      record(broken("child-added-once", `gets ${String(result)} in ${label}`));
   };
   const fails = plot === "fail" && round === 2;
   const failing = fails ? flow.sleep("deadline", 300).then(() => flow.fail("enough")) : undefined;
@@ -135,7 +135,7 @@ async function parent(process: Process, round: number, flow: Flow): Promise<unkn
         isRepeat && model.store.bounds.keptSignalIds < ROUNDS ? undefined : text,
       );
     const text = `gets the signal ${signal} in ${label}`;
-    note(says(text, check));
+    record(says(text, check));
   }
   if (round === ROUNDS) return undefined;
   // The signal 0 races with the restart. The model knows which round must have it.

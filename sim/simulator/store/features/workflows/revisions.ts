@@ -103,41 +103,41 @@ function work(process: Process, revision: Revision, signal: AbortSignal): Promis
       if (job.data === "plain") return runPlain(process, job);
       const attempt = job as JobAttempt;
       if (revision === "plain")
-        return process.note(
+        return process.record(
           says(`handles ${job.id}`, checkFit("mismatched-code-parks", revision, attempt)),
         );
       await workflow((_, flow) => deliver(process, revision, attempt, flow))(job, tx);
       const end = attempt.endAfter({ value: undefined }, []);
       if (end.type === "parked")
-        process.note(says(`parks ${job.id}`, checkFit("fitting-code-runs", revision, attempt)));
+        process.record(says(`parks ${job.id}`, checkFit("fitting-code-runs", revision, attempt)));
     },
     { concurrency: 2, graceMs: 0, signal, wrapsWorkflow: revision !== "plain" },
   );
   return working.catch(ignoreFault);
 }
 
-function runPlain({ note, ending }: Process, { id, attempt }: Job): void {
+function runPlain({ record, ending }: Process, { id, attempt }: Job): void {
   const problemIn = (scene: Scene): string | undefined => {
     const job = parcelIn(scene, id);
     if (job?.state === "running" && job.attempt === attempt) return;
     if (scene.isExcused() || scene.excuses.allow("wrongClock")) return;
     return `runs attempt ${attempt} of ${id}, which is ${job?.state} with ${job?.attempt} attempts`;
   };
-  note(says(`runs ${id}`, inModel("parked-job-keeps-attempts", problemIn)));
+  record(says(`runs ${id}`, inModel("parked-job-keeps-attempts", problemIn)));
   // A job keeps the frames of its error, which differ between machines.
   if (!ending.aborted)
     throw Object.assign(rejection("RAFT_OTHER_RELEASE", EARLY), { stack: EARLY });
 }
 
 async function deliver(
-  { note }: Process,
+  { record }: Process,
   revision: Revision,
   job: JobAttempt,
   flow: Flow,
 ): Promise<void> {
   const step = (name: string) =>
     flow.step(name, () =>
-      note(says(`starts ${name} of ${job.id}`, checkFit("mismatched-code-parks", revision, job))),
+      record(says(`starts ${name} of ${job.id}`, checkFit("mismatched-code-parks", revision, job))),
     );
   const branch = revision === "careless" ? step("audit") : undefined;
   for (let round = 0; round < 3; round += 1) {

@@ -61,7 +61,7 @@ export class Trip {
 }
 
 /** Fills a cart until its last signal, which has another name. The first step lets several signals arrive before the loop looks at them. */
-export async function shop({ clock, rng, note }: Process, trip: Trip, flow: Flow): Promise<void> {
+export async function shop({ clock, rng, record }: Process, trip: Trip, flow: Flow): Promise<void> {
   // Usually all signals have arrived when the loop begins.
   await flow.step("browse", async ({ signal }) => {
     for (let polls = rng.below(50); polls > 0 && trip.sent < SIGNALS && !signal.aborted; polls -= 1)
@@ -72,12 +72,12 @@ export async function shop({ clock, rng, note }: Process, trip: Trip, flow: Flow
   for (let item; (item = await Promise.race([flow.receive("go"), checkout])) !== undefined;)
     items.push(item);
   if (items.length !== SIGNALS - 1)
-    note(broken("signals-once-in-order", `finds ${items.join()} in the cart ${trip.id}`));
+    record(broken("signals-once-in-order", `finds ${items.join()} in the cart ${trip.id}`));
 }
 
 /** The function of the other workflows. Each step returns a new random number, and appends it to the key with the id of the job. */
 export async function travel(process: Process, trip: Trip, flow: Flow): Promise<void> {
-  const { clock, rng, note } = process;
+  const { clock, rng, record } = process;
   const { id, plot, seen, started, undone } = trip;
   const { firstOf, see, act } = toolsFor(process, trip);
   const book = async (name: string): Promise<string> => {
@@ -92,7 +92,7 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
     const undo = async (step: StepContext): Promise<void> => {
       const last = BOOKINGS.findLast((each) => started.has(each) && !undone.has(each)) ?? name;
       if (BOOKINGS.indexOf(last) > BOOKINGS.indexOf(name))
-        note(broken("complete-undo", `undoes ${name} of ${id} before ${last}`));
+        record(broken("complete-undo", `undoes ${name} of ${id} before ${last}`));
       await act(name, step, `undo ${name}`);
       if (name === "hotel" && plot === "bad undo" && !trip.isRepaired) step.fail("the undo fails");
       else undone.add(name);
@@ -114,7 +114,7 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
     const signal = await flow.receive("go", { timeoutMs });
     see(subject, signal);
     if (signal === undefined ? sentBefore > received : signal !== (received += 1))
-      note(
+      record(
         broken("signals-once-in-order", `gets ${JSON.stringify(signal)} as ${subject} of ${id}`),
       );
   };
@@ -133,7 +133,7 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
     if (signal.aborted) tx.append(id, "half;");
   });
   await Promise.all([hold, receive()]);
-  note(says(`has got a signal for ${id}`, keepsTimes(id)));
+  record(says(`has got a signal for ${id}`, keepsTimes(id)));
   await book("car");
   await Promise.all(Array.from({ length: SIGNALS - count - 1 }, () => receive()));
   try {
@@ -145,14 +145,14 @@ export async function travel(process: Process, trip: Trip, flow: Flow): Promise<
 }
 
 /** Returns the functions with which a trip compares its attempts, and does the work of a step. */
-function toolsFor({ clock, rng, note }: Process, trip: Trip) {
+function toolsFor({ clock, rng, record }: Process, trip: Trip) {
   const { id, plot, seen } = trip;
   const firstOf = <Value>(subject: string, value: Value): Value =>
     (seen.has(subject) ? seen : seen.set(subject, value)).get(subject) as Value;
   const see = (subject: string, value: unknown): void => {
     const [now, first] = [String(value), String(firstOf(subject, value))];
     if (now !== first)
-      note(broken("same-workflow-replay", `sees ${now} as ${subject} of ${id}, after ${first}`));
+      record(broken("same-workflow-replay", `sees ${now} as ${subject} of ${id}, after ${first}`));
   };
   /** Like a step that copies rows, it returns early if its signal aborts. */
   const act = async (name: string, step: StepContext, text: string): Promise<void> => {

@@ -3,7 +3,7 @@
  *
  * ```
  * <folder>/flock          locked by the process that runs the member
- * <folder>/member         the note of the running member, as JSON. With that extension, watchers such as nodemon would take it for source
+ * <folder>/member         the info of the running member, as JSON. With that extension, watchers such as nodemon would take it for source
  * <folder>/alone          exists while the cluster that was bootstrapped here has never had another member, and has the last port of its member
  * ```
  */
@@ -21,11 +21,11 @@ import type { FileId } from "../util/folders.ts";
 import { GUARD, hasData } from "./data-folder.ts";
 import type { ServiceSettings } from "./options.ts";
 
-export const NOTE = "member";
+export const INFO_FILE = "member";
 export const ALONE = "alone";
 
 /** Describes a running member. */
-export interface MemberNote {
+export interface MemberInfo {
   readonly id: string;
   readonly address: string;
   readonly role: Role;
@@ -36,7 +36,7 @@ export interface MemberNote {
   readonly pid: number;
 }
 
-/** A data folder that several processes may want. The one that holds its lock runs the member, and the others read its note. */
+/** A data folder that several processes may want. The one that holds its lock runs the member, and the others read its info. */
 export class SharedFolder {
   readonly path: string;
   readonly #settings: ServiceSettings;
@@ -66,7 +66,7 @@ export class SharedFolder {
     return undefined;
   }
 
-  /** Notes that the member runs, so that `lock` accepts no other data. */
+  /** Records that the member runs, so that `lock` accepts no other data. */
   onRunning(): void {
     try {
       this.#guard ??= statSync(join(this.path, GUARD), { bigint: true });
@@ -75,27 +75,27 @@ export class SharedFolder {
     }
   }
 
-  /** Reads the note of another process. Throws `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_NODE` if that member does not fit the settings. */
-  readNote(): MemberNote | undefined {
-    const note = readNote(this.path);
-    // Until there is a note, the other process may still move an unused cluster aside.
-    if (note === undefined) return undefined;
+  /** Reads the info of another process. Throws `RAFT_WRONG_CLUSTER` or `RAFT_WRONG_NODE` if that member does not fit the settings. */
+  readMemberInfo(): MemberInfo | undefined {
+    const info = readMemberInfo(this.path);
+    // Until there is member info, the other process may still move an unused cluster aside.
+    if (info === undefined) return undefined;
     if (this.#guard === undefined) assertSameKind(this.path, this.#settings);
-    const { id = note.id } = this.#settings.member;
-    if (id === note.id) return note;
-    const text = `${this.path} is the folder of ${note.id}, which runs in another process: give ${id} its own, with data or QUORATE_DATA`;
+    const { id = info.id } = this.#settings.member;
+    if (id === info.id) return info;
+    const text = `${this.path} is the folder of ${info.id}, which runs in another process: give ${id} its own, with data or QUORATE_DATA`;
     throw new RaftError("RAFT_WRONG_NODE", text);
   }
 
-  removeNote(): Promise<void> {
-    return rm(join(this.path, NOTE), { force: true });
+  removeMemberInfo(): Promise<void> {
+    return rm(join(this.path, INFO_FILE), { force: true });
   }
 }
 
-/** Reads the running member's note, or returns `undefined` if there is none. A member that was killed leaves its note behind. */
-export function readNote(folder: string): MemberNote | undefined {
+/** Reads the running member's info, or returns `undefined` if there is none. A member that was killed leaves its info behind. */
+export function readMemberInfo(folder: string): MemberInfo | undefined {
   try {
-    return JSON.parse(readFileSync(join(folder, NOTE), "utf8")) as MemberNote;
+    return JSON.parse(readFileSync(join(folder, INFO_FILE), "utf8")) as MemberInfo;
   } catch {
     return undefined;
   }
@@ -116,23 +116,23 @@ export function logStart(
 }
 
 /**
- * Writes the note now and after each change, with the additions of `complete`. Returns a function that ends this, and waits for the last write.
+ * Writes the info now and after each change, with the additions of `complete`. Returns a function that ends this, and waits for the last write.
  * Call it before the folder is unlocked, because the last events of a member can come after its stop.
  */
-export function keepNote(
+export function keepMemberInfo(
   member: Pick<RaftNode, "on" | "off" | "status">,
   { data, others }: ServiceSettings,
   logger: Logger,
-  complete = (note: MemberNote): MemberNote => note,
+  complete = (info: MemberInfo): MemberInfo => info,
 ): () => Promise<void> {
   let written = Promise.resolve();
-  let newest: MemberNote | undefined;
+  let newest: MemberInfo | undefined;
   const publish = (): void => {
     const { id, address, role, currentTerm: term, leaderHint: leader, members } = member.status();
-    const note = complete({ id, address, role, term, leader, members, pid: process.pid });
-    newest = note;
+    const info = complete({ id, address, role, term, leader, members, pid: process.pid });
+    newest = info;
     written = written
-      .then(() => (note === newest ? writeNote(data, note) : undefined))
+      .then(() => (info === newest ? writeMemberInfo(data, info) : undefined))
       .catch((error: unknown) =>
         logger.warn(`other processes may not find this member: ${messageOf(error)}`),
       );
@@ -148,12 +148,12 @@ export function keepNote(
   };
 }
 
-/** Replaces the member's note file atomically. */
-async function writeNote(folder: string, note: MemberNote): Promise<void> {
-  const path = join(folder, NOTE);
-  await writeFile(`${path}.new`, JSON.stringify(note), { mode: PRIVATE_FILE });
+/** Replaces the member's info file atomically. */
+async function writeMemberInfo(folder: string, info: MemberInfo): Promise<void> {
+  const path = join(folder, INFO_FILE);
+  await writeFile(`${path}.new`, JSON.stringify(info), { mode: PRIVATE_FILE });
   await rename(`${path}.new`, path);
-  if (note.members.length > 1) await rm(join(folder, ALONE), { force: true });
+  if (info.members.length > 1) await rm(join(folder, ALONE), { force: true });
 }
 
 export function isAlone(folder: string): boolean {

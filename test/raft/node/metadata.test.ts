@@ -1,8 +1,8 @@
-/** A user's own durable state stores the sessions and the quarantine as notes, and can ask for a flush before it is read. */
+/** A user's own durable state stores the sessions and the quarantine as metadata, and can ask for a flush before it is read. */
 
 import { describe, expect, test } from "vitest";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
-import type { Backup, NoteChange } from "../../../src/raft/interfaces/state-machine.ts";
+import type { Backup, MetadataChange } from "../../../src/raft/interfaces/state-machine.ts";
 import { bootstrapFrom } from "../../../src/raft/parts/first-snapshot.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { withSessions } from "../../../src/raft/server/sessions.ts";
@@ -60,7 +60,7 @@ function delay({ clock }: Cluster, durationMs: number): Promise<void> {
 }
 
 function sessionsOn(disk: StateDisk | undefined): readonly string[] {
-  return [...(disk?.saved?.notes?.keys() ?? [])].filter((key) => key.includes("/session/"));
+  return [...(disk?.saved?.metadata?.keys() ?? [])].filter((key) => key.includes("/session/"));
 }
 
 describe("the session of a client", () => {
@@ -231,13 +231,13 @@ async function opened(disk: StateDisk, options?: DurableOptions) {
   return { journal, machine, open, flush };
 }
 
-describe("the notes of sessions", () => {
+describe("the metadata of sessions", () => {
   test("a flush gets no idle session", async () => {
     const { journal, open, flush } = await opened({ saved: undefined });
     for (let index = 1; index <= 100; index += 1) await open(index);
     await flush(100);
-    let given: readonly NoteChange[] = [];
-    journal.durable.flush = async (_, notes) => void (given = notes);
+    let given: readonly MetadataChange[] = [];
+    journal.durable.flush = async (_, metadata) => void (given = metadata);
 
     await open(101);
     await flush(101);
@@ -263,7 +263,7 @@ describe("the notes of sessions", () => {
     expect(sessionsOn(disk)).toEqual(["sessions/session/5"]);
   });
 
-  test("a state at index 0 has no sessions, also if discard has left their notes", async () => {
+  test("a state at index 0 has no sessions, also if discard has left their metadata", async () => {
     const disk: StateDisk = { saved: undefined };
     const former = await opened(disk);
     await former.open(7);

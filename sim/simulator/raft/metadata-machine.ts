@@ -1,5 +1,5 @@
 /**
- * The trivial state machine as a user's own database would run it: its sessions are in the notes of its durable state, and it asks for a
+ * The trivial state machine as a user's own database would run it: its sessions are in the metadata of its durable state, and it asks for a
  * flush before each snapshot.
  */
 
@@ -16,8 +16,8 @@ import { Rng } from "../util/random.ts";
 
 type Machine = StateMachine<number, undefined, number>;
 
-/** Whether the members of a run use `notedMachine`. */
-export function usesNotes({ seed, stateOnDisk }: Schedule): boolean {
+/** Whether the members of a run use `metadataMachine`. */
+export function usesMetadata({ seed, stateOnDisk }: Schedule): boolean {
   return stateOnDisk !== undefined && new Rng(seed, "notes").chance(500_000);
 }
 
@@ -26,7 +26,7 @@ export function usesNotes({ seed, stateOnDisk }: Schedule): boolean {
  * command before it has opened, and whose id is the checksum. If the sessions and the state are from different moments, the command is
  * refused and has a wrong result (`same-state`). Other broken promises of the node become uncaught exceptions (`no-uncaught-error`).
  */
-export function notedMachine(checksums: Machine, clock: Clock, limits: Limits): Machine {
+export function metadataMachine(checksums: Machine, clock: Clock, limits: Limits): Machine {
   const fail = (text: string): void =>
     clock.soon(() => {
       throw new Error(text);
@@ -64,7 +64,7 @@ export function notedMachine(checksums: Machine, clock: Clock, limits: Limits): 
   };
 }
 
-/** Returns the tables in a snapshot of `notedMachine`, which follow its sessions. A state that was read from a disk has only the tables. */
+/** Returns the tables in a snapshot of `metadataMachine`, which follow its sessions. A state that was read from a disk has only the tables. */
 export async function withoutSessions(
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<readonly Uint8Array[]> {
@@ -75,13 +75,13 @@ export async function withoutSessions(
   return tables.some(({ length }) => length > 0) ? tables : sessions;
 }
 
-/** Lets the first command of each session change nothing, and calls `fail` if a closed session is in the notes. */
+/** Lets the first command of each session change nothing, and calls `fail` if a closed session is in the metadata. */
 function forSessions(machine: Machine, fail: (text: string) => void): Machine {
   const { durable } = machine;
   if (durable === undefined) throw new Error("the state must be on disk");
-  const checkNotes = async (): Promise<void> => {
-    const open = [...(await durable.readNotes())].filter(([key]) => key.includes("/session/"));
-    if (open.length > 1) fail("the notes have a session that was closed");
+  const checkMetadata = async (): Promise<void> => {
+    const open = [...(await durable.readMetadata())].filter(([key]) => key.includes("/session/"));
+    if (open.length > 1) fail("the metadata has a session that was closed");
   };
   return {
     ...wrapped(machine),
@@ -89,6 +89,6 @@ function forSessions(machine: Machine, fail: (text: string) => void): Machine {
       const isFirst = commands[0]?.payload.length === 1;
       return isFirst ? [machine.query(undefined) as number] : machine.apply(commands);
     },
-    durable: loadWhenOpen(durable, checkNotes),
+    durable: loadWhenOpen(durable, checkMetadata),
   };
 }

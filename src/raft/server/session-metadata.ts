@@ -1,18 +1,18 @@
-/** Keeps sessions in the notes of a durable state. They are in tables in memory, and each flush gets the records that have changed. */
+/** Keeps sessions in the metadata of a durable state. They are in tables in memory, and each flush gets the records that have changed. */
 
 import { sortedByKey } from "../codec/text.ts";
 import type { LogIndex } from "../core/types.ts";
-import type { Note, NoteChange } from "../interfaces/state-machine.ts";
+import type { MetadataEntry, MetadataChange } from "../interfaces/state-machine.ts";
 import type { StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { encodeSnapshot } from "../tables/records.ts";
 
-/** The names of the tables of sessions begin with this text, and no other note does. */
+/** The names of the tables of sessions begin with this text, and no other key of the metadata does. */
 const PREFIX = "session";
 
-export class SessionNotes {
+export class SessionMetadata {
   /** The changes since the last flush, by the path of the record. */
   readonly #changes = new Map<string, Uint8Array | undefined>();
-  /** The paths that may be among the notes. That includes those of a running flush, which `readNotes` need not show. */
+  /** The paths that may be in the metadata. That includes those of a running flush, which `readMetadata` need not show. */
   readonly #stored = new Set<string>();
 
   /** Returns a view of `tables` that records all changes. */
@@ -38,16 +38,16 @@ export class SessionNotes {
     };
   }
 
-  /** Fills `tables` from the notes of a state that was just opened at `index`. An empty state has no sessions, whatever notes are left. */
-  async load(tables: Tables, notes: Iterable<Note>, index: LogIndex): Promise<void> {
-    if (index === 0) return await this.replace(tables, notes);
-    const own = sortedByKey(this.#find(notes));
+  /** Fills `tables` from the metadata of a state that was just opened at `index`. An empty state has no sessions, whatever metadata is left. */
+  async load(tables: Tables, metadata: Iterable<MetadataEntry>, index: LogIndex): Promise<void> {
+    if (index === 0) return await this.replace(tables, metadata);
+    const own = sortedByKey(this.#find(metadata));
     await tables.restore(encodeSnapshot([own]));
   }
 
-  /** Lets the next flush replace the sessions in `notes` by those in `tables`. A restored state can have the notes of another member. */
-  async replace(tables: Tables, notes: Iterable<Note>): Promise<void> {
-    this.#find(notes);
+  /** Lets the next flush replace the sessions in `metadata` by those in `tables`. A restored state can have the metadata of another member. */
+  async replace(tables: Tables, metadata: Iterable<MetadataEntry>): Promise<void> {
+    this.#find(metadata);
     this.#changes.clear();
     for (const path of this.#stored) this.#changes.set(path, undefined);
     for await (const page of tables.records())
@@ -55,16 +55,16 @@ export class SessionNotes {
   }
 
   /** Returns the changes for a flush. */
-  take(): readonly NoteChange[] {
+  take(): readonly MetadataChange[] {
     const changes = [...this.#changes];
     this.#changes.clear();
     for (const [path, bytes] of changes) this.#stored[bytes === undefined ? "delete" : "add"](path);
     return changes;
   }
 
-  /** Returns the notes of sessions, and remembers their paths. */
-  #find(notes: Iterable<Note>): Note[] {
-    const own = [...notes].filter(([path]) => path.startsWith(PREFIX));
+  /** Returns the metadata entries of sessions, and remembers their paths. */
+  #find(metadata: Iterable<MetadataEntry>): MetadataEntry[] {
+    const own = [...metadata].filter(([path]) => path.startsWith(PREFIX));
     for (const [path] of own) this.#stored.add(path);
     return own;
   }

@@ -1,9 +1,9 @@
-/** The note that lets other processes find the running member. */
+/** The member info that lets other processes find the running member. */
 
 import { EventEmitter } from "node:events";
 import { expect, test } from "vitest";
 import type { RaftNode } from "../../../src/raft/index.ts";
-import { keepNote, readNote } from "../../../src/raft/service/notes.ts";
+import { keepMemberInfo, readMemberInfo } from "../../../src/raft/service/member-info.ts";
 import { serviceSettingsOf } from "../../../src/raft/service/options.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
@@ -12,12 +12,16 @@ test("a late event of a stopped member writes nothing to the folder, which may h
   const data = await temporaryFolder();
   let role = "leader";
   const member = Object.assign(new EventEmitter(), { status: () => ({ role, members: [] }) });
-  const end = keepNote(member as unknown as RaftNode, serviceSettingsOf({ data }), silentLogger);
+  const end = keepMemberInfo(
+    member as unknown as RaftNode,
+    serviceSettingsOf({ data }),
+    silentLogger,
+  );
   await end();
 
   role = "follower";
   member.emit("role");
   await end();
 
-  expect(readNote(data)?.role).toBe("leader");
+  expect(readMemberInfo(data)?.role).toBe("leader");
 });

@@ -1,13 +1,13 @@
-/** The additions of `embed` to the note of a running member. */
+/** The additions of `embed` to the info of a running member. */
 
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
-import type { MemberNote } from "../../raft/service/notes.ts";
+import type { MemberInfo } from "../../raft/service/member-info.ts";
 import type { WorkerRelease } from "../protocol/releases.ts";
 import type { Settings } from "./options.ts";
 
 /** Describes a running member of the store. */
-export interface Note extends MemberNote {
+export interface StoreMemberInfo extends MemberInfo {
   /** URL of the member's health server. The path is random, so only processes that can read the folder can query the server. */
   readonly health: string;
   /** The result of `fingerprintOf` for the machines that the member has loaded. */
