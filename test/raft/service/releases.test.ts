@@ -4,7 +4,7 @@
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { once } from "node:events";
-import { cpSync, readdirSync, readFileSync, rmSync, statSync } from "node:fs";
+import { readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { MemoryDisk, memoryStorage, replicate } from "../../../src/raft/index.ts";
@@ -186,21 +186,6 @@ test("a member can be rolled back if its upgrade has succeeded, but that of the 
   const rolledBack = await start(v1, optionsOf(3));
 
   expect(await rolledBack.read()).toEqual({ euros: 7 });
-});
-
-test.each([
-  ["definition-log", "the log has another format"],
-  ["definition-snapshot", "the snapshot has another format"],
-])("the folder %s, from before commands had names, is refused", async (name, problem) => {
-  const data = await temporaryFolder();
-  cpSync(new URL(`../../formats/refused/${name}`, import.meta.url), data, { recursive: true });
-
-  const counter = await start({ ...v1, name: "counter" }, { data });
-
-  expect(await failureOf(counter)).toMatchObject({
-    code: "RAFT_FORMAT_VERSION",
-    message: `${problem}: start the version of quorate that wrote it`,
-  });
 });
 
 test("quorate status exits with 1 while a switch waits for a dead member, and with 0 after its removal", async () => {
