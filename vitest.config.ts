@@ -72,7 +72,7 @@ export default defineConfig(({ mode }) => ({
     // These limits only end tests that hang. Some need almost a minute when they share two cores with the others.
     testTimeout: mode === "separate" ? 300_000 : 180_000,
     expect: { poll: { timeout: 60_000 } },
-    // Some hooks delete thousands of files, which takes long if the machine is busy.
+    // Some hooks delete thousands of files, which takes long if the host is busy.
     hookTimeout: 60_000,
     // Test files of one worker share the modules that they import, because loading them again takes longer than most tests.
     isolate: false,

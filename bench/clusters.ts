@@ -16,7 +16,7 @@ export interface Compared {
   readonly hasRedis: boolean;
 }
 
-/** The place of the members. By default, they run on this machine and reach each other directly. */
+/** The place of the members. By default, they run on this host and reach each other directly. */
 export interface Placement {
   /** Round trip between the members, in milliseconds. */
   readonly rttMs?: number | undefined;

@@ -28,7 +28,7 @@ class LongLine implements Disposable {
     this.#roundTripMs = roundTripMs;
   }
 
-  /** Passes connections on to a port of this machine. Resolves with the address of the relay. */
+  /** Passes connections on to a port of this host. Resolves with the address of the relay. */
   async leadTo(port: number): Promise<string> {
     this.#server.on("connection", (near) => {
       const far = connect(port, "127.0.0.1");

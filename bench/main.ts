@@ -1,4 +1,4 @@
-/** `quorate bench` and `npm run bench`: measures quorate and other systems on this machine, or a running cluster. See docs/guides/benchmark.md. */
+/** `quorate bench` and `npm run bench`: measures quorate and other systems on this host, or a running cluster. See docs/guides/benchmark.md. */
 
 import { accessSync, constants } from "node:fs";
 import { availableParallelism, cpus, release, tmpdir, totalmem, type } from "node:os";
@@ -135,7 +135,7 @@ async function measure({ plan, rttMs }: Options, { compared, ...found }: Found):
   await clusters.stop();
   const memory = `${Math.round(totalmem() / 2 ** 30)} GiB`;
   return {
-    machine: `${availableParallelism()} cores of ${cpus()[0]?.model.trim()}, ${memory}, ${type()} ${release()}`,
+    host: `${availableParallelism()} cores of ${cpus()[0]?.model.trim()}, ${memory}, ${type()} ${release()}`,
     rttMs,
     running: running?.description,
     versions: { Node: process.versions.node, ...found.versions, ...clusters.versions },

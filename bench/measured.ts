@@ -12,7 +12,7 @@ export interface Measured extends Pick<LoadResult, "latency" | "failed" | "rejec
   readonly serversMicros: number | undefined;
   /** Processor time of the load process per operation. */
   readonly clientsMicros: number | undefined;
-  /** Bytes written to the disk per operation, by all processes of the machine. */
+  /** Bytes written to the disk per operation, by all processes of the host. */
   readonly diskBytes: number | undefined;
   /** Memory of the largest server process. */
   readonly residentBytes: number | undefined;
@@ -24,7 +24,7 @@ export interface Measured extends Pick<LoadResult, "latency" | "failed" | "rejec
 export interface Sample {
   readonly servers: readonly (ProcessUsage | undefined)[];
   readonly load: ProcessUsage | undefined;
-  readonly machine: Busyness | undefined;
+  readonly host: Busyness | undefined;
   /** Bytes written to the disk, or 0 if they are unknown. */
   readonly diskBytes: number;
 }
@@ -44,7 +44,7 @@ export function measuredOf(result: LoadResult, begin: Sample, end: Sample): Meas
     clientsMicros: each(microsBetween(begin.load, end.load)),
     diskBytes: each(end.diskBytes > 0 ? end.diskBytes - begin.diskBytes : undefined),
     residentBytes: resident.length > 0 ? Math.max(...resident) : undefined,
-    othersCores: othersCores(begin.machine, end.machine, elapsedMs),
+    othersCores: othersCores(begin.host, end.host, elapsedMs),
     latency,
     failed: failed + ended,
     failure: failure ?? (ended > 0 ? "a server has ended" : undefined),

@@ -156,7 +156,7 @@ const MAX_RTT_MS = 250;
 
 export const USAGE: string = `usage: ${invocation("bench", "[options]")}
 
-Measures ${DEFAULT.sections.join(", ")} on this machine, in about four minutes. See docs/guides/benchmark.md.
+Measures ${DEFAULT.sections.join(", ")} on this host, in about four minutes. See docs/guides/benchmark.md.
 
 The main sections, as in --only writes,jobs:
   writes, reads           calls per second

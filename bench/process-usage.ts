@@ -1,4 +1,4 @@
-/** Reads the resources of processes and of the machine from `/proc`. Other systems than Linux have no figures. */
+/** Reads the resources of processes and of the host from `/proc`. Other systems than Linux have no figures. */
 
 import { existsSync, readFileSync } from "node:fs";
 
@@ -25,7 +25,7 @@ export function usageOf(pid: number): ProcessUsage | undefined {
   }
 }
 
-/** Processor time of all processes of the machine, and of some of them. */
+/** Processor time of all processes of the host, and of some of them. */
 export interface Busyness {
   readonly allMicros: number;
   readonly ownMicros: number;

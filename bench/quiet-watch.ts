@@ -1,4 +1,4 @@
-/** Checks whether the machine is quiet: on a busy machine, the figures mean little. */
+/** Checks whether the host is quiet: on a busy host, the figures mean little. */
 
 import { availableParallelism } from "node:os";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -7,7 +7,7 @@ import { syncTimeMs } from "./disk-probe.ts";
 import { busyness, othersCores } from "./process-usage.ts";
 import { median } from "./statistics.ts";
 
-/** Maximum share of the processor that other programs use on a quiet machine. */
+/** Maximum share of the processor that other programs use on a quiet host. */
 export const QUIET_SHARE = 0.1;
 
 export interface Quietness {
@@ -21,7 +21,7 @@ export class QuietWatch {
   readonly #syncs: number[] = [];
   readonly #others: number[] = [];
 
-  /** Watches the machine while the benchmark is idle. */
+  /** Watches the host while the benchmark is idle. */
   async watchFor(durationMs: number): Promise<void> {
     const own = ownPids();
     const begin = busyness(own);

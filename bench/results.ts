@@ -52,10 +52,10 @@ export interface Measurements {
 }
 
 export interface Results extends Measurements {
-  readonly machine: string;
+  readonly host: string;
   /** The round trip that `--rtt` has put between the members, in milliseconds. */
   readonly rttMs?: number | undefined;
-  /** Describes the cluster of `--endpoints`. Then `machine` has only sent the load. */
+  /** Describes the cluster of `--endpoints`. Then `host` has only sent the load. */
   readonly running?: string | undefined;
   readonly versions: Readonly<Record<string, string>>;
   readonly command: string;

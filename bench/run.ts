@@ -1,4 +1,4 @@
-/** Measures systems in turns, so that disturbances of the machine affect all of them, and collects their figures. */
+/** Measures systems in turns, so that disturbances of the host affect all of them, and collects their figures. */
 
 import { Histogram } from "./load/histogram.ts";
 import type { Job, LoadResult } from "./load/job.ts";
@@ -37,7 +37,7 @@ const FEW_CLIENTS = 16;
 
 /**
  * Numbers of operations that warm up a system, with many clients and with few. V8 optimizes a function after a number of calls, so a
- * warm-up of a fixed duration would leave a slow machine or a slow build colder than a fast one.
+ * warm-up of a fixed duration would leave a slow host or a slow build colder than a fast one.
  */
 const WARM_UP: Readonly<Record<Job["operation"], { many: number; few: number }>> = {
   put: { many: 300_000, few: 3000 },
@@ -114,7 +114,7 @@ export class Run {
     }
   }
 
-  /** Runs one job, and records its failures and the disturbances of the machine. */
+  /** Runs one job, and records its failures and the disturbances of the host. */
   async measure(system: System, job: Partial<Job>): Promise<Measured> {
     const { warmUpMs, measureMs } = this.plan;
     const measured = await system.measure({ ...JOB, warmUpMs, measureMs, ...job });

@@ -71,7 +71,7 @@ export async function measureWith(
   const sample = (): Sample => ({
     servers: serverPids.map(usageOf),
     load: serverPids.includes(load.pid) ? undefined : usageOf(load.pid),
-    machine: busyness(own),
+    host: busyness(own),
     diskBytes: diskBytesWritten(),
   });
   let begin = sample();

@@ -3,7 +3,7 @@
 #
 #   docker build --file PATH/TO/deploy/Dockerfile --tag quorate:0.4.0 .
 #
-# This runs one member of a cluster. Its addresses are those of the machine. The file from "quorate secret" is the same on all machines,
+# This runs one member of a cluster. Its addresses are those of the host. The file from "quorate secret" is the same on all hosts,
 # and user 1000 must be able to read it:
 #
 #   docker run --detach --restart always --network host --volume quorate:/data --volume /etc/quorate.secret:/etc/quorate.secret:ro \

@@ -97,7 +97,7 @@ spec:
         runAsGroup: 1000
         fsGroup: 1000
         seccompProfile: { type: RuntimeDefault }
-      # Members on the same machine would fail together. With more "minDomains" than machines, each machine gets at most one pod.
+      # Members on the same host would fail together. With more "minDomains" than hosts, each host gets at most one pod.
       topologySpreadConstraints:
         - maxSkew: 1
           minDomains: 10000
@@ -117,7 +117,7 @@ spec:
         resources:
           requests: { storage: 10Gi }
 ---
-# When machines are drained, only one member stops at a time.
+# When hosts are drained, only one member stops at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

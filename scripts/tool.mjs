@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 
-/** The real instances get namespaces of their own, so they leave the machine unchanged. */
+/** The real instances get namespaces of their own, so they leave the host unchanged. */
 const ISOLATED = "unshare --net --mount node test/system/deployments";
 const NOT_ACCEPTANCE = "**/{large-values.test.ts,memory.test.ts,s3.test.ts,upgrade/**}";
 const TYPEDOC = ["typedoc@0.28.20", "typedoc-plugin-missing-exports@4.1.4", "typescript@6.0.3"];

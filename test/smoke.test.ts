@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { generate } from "../sim/simulator/profiles/generate.ts";
 import { runProfile } from "../sim/simulator/profiles/run.ts";
-import { Machines } from "./system/process/machines.ts";
+import { Hosts } from "./system/process/hosts.ts";
 
 test("a simulated cluster with faults violates no property @smoke", async () => {
   const { violation, counts } = await runProfile(generate(76, { durationMs: 1500, nodes: 3 }));
@@ -14,15 +14,15 @@ test("a simulated cluster with faults violates no property @smoke", async () => 
 
 test("three processes lose no write if their leader is killed @smoke", async () => {
   const ids = ["n1", "n2", "n3"];
-  const machines = await Machines.cluster(ids, { killable: ids });
+  const hosts = await Hosts.cluster(ids, { killable: ids });
 
-  await machines.underLoad(ids, async (progress) => {
-    const leader = await machines.leader();
+  await hosts.underLoad(ids, async (progress) => {
+    const leader = await hosts.leader();
     const { id } = await leader.status();
     await leader.kill();
     await progress();
-    await machines.start(id, ...ids);
+    await hosts.start(id, ...ids);
   });
 
-  expect(await machines.memberIds()).toEqual(ids);
+  expect(await hosts.memberIds()).toEqual(ids);
 });

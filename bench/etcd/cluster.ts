@@ -1,4 +1,4 @@
-/** Members of etcd on this machine with default settings. */
+/** Members of etcd on this host with default settings. */
 
 import { execFile, type ChildProcess } from "node:child_process";
 import { join } from "node:path";

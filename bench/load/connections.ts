@@ -1,4 +1,4 @@
-/** Connections to a server on this machine that the operations of a load share. */
+/** Connections to a server on this host that the operations of a load share. */
 
 import { once } from "node:events";
 import { connect, type Socket } from "node:net";

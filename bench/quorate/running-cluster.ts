@@ -84,7 +84,7 @@ Delete them with the same credentials: npx quorate kv delete --prefix ${this.pre
     ));
     this.#throwIfLeft();
     this.#mayHaveKeys = true;
-    // The members do not write to the disk of this machine.
+    // The members do not write to the disk of this host.
     return { ...(await measureWith(load, [], job)), diskBytes: undefined };
   }
 

@@ -1,4 +1,4 @@
-/** One Redis on this machine that syncs each write, without replicas. */
+/** One Redis on this host that syncs each write, without replicas. */
 
 import { execFile, type ChildProcess } from "node:child_process";
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-/** Notes about a run: how to read its figures, the machine, and what has failed or is missing. */
+/** Notes about a run: how to read its figures, the host, and what has failed or is missing. */
 
 import { QUIET_SHARE, type Quietness } from "../quiet-watch.ts";
 import type { Results } from "../results.ts";
@@ -47,10 +47,10 @@ export function notesOf(results: Results): Note[] {
   ];
 }
 
-function placeNotes({ machine, quietness, rttMs, running }: Results): Note[] {
+function placeNotes({ host, quietness, rttMs, running }: Results): Note[] {
   if (running !== undefined)
-    return [{ text: `The cluster at ${running}.` }, { text: `The load came from ${machine}.` }];
-  const local = { text: `${machine}. A sync of 4 KiB took ${quietness.syncMs.toFixed(2)} ms.` };
+    return [{ text: `The cluster at ${running}.` }, { text: `The load came from ${host}.` }];
+  const local = { text: `${host}. A sync of 4 KiB took ${quietness.syncMs.toFixed(2)} ms.` };
   if (rttMs === undefined) return [local];
   const text = `A relay added ${rttMs} ms to each round trip between members. Clients had no delay.`;
   return [{ text }, local];
@@ -58,8 +58,8 @@ function placeNotes({ machine, quietness, rttMs, running }: Results): Note[] {
 
 function quietnessNote({ othersShare }: Quietness): Note {
   if (othersShare === undefined)
-    return { text: "Only on Linux can the benchmark check whether the machine is quiet." };
+    return { text: "Only on Linux can the benchmark check whether the host is quiet." };
   const used = `other programs used ${(othersShare * 100).toFixed(0)} % of the processor`;
-  if (othersShare <= QUIET_SHARE) return { text: `The machine was quiet: ${used}.` };
-  return { text: `The machine was busy: ${used}, so the figures mean little.`, isWarning: true };
+  if (othersShare <= QUIET_SHARE) return { text: `The host was quiet: ${used}.` };
+  return { text: `The host was busy: ${used}, so the figures mean little.`, isWarning: true };
 }

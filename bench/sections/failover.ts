@@ -22,7 +22,7 @@ export async function measureFailover(run: Run, clusters: Clusters): Promise<voi
   await failInTurns(run, systems, { what: "failover in ms, killed", signal: "SIGKILL" });
 }
 
-/** The leader falls silent and its connections stay open, as if its machine had lost power. */
+/** The leader falls silent and its connections stay open, as if its host had lost power. */
 export async function measureFrozenFailover(run: Run, clusters: Clusters): Promise<void> {
   // Windows cannot freeze a process.
   if (process.platform === "win32") return;

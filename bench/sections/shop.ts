@@ -67,7 +67,7 @@ export async function measureShopCommands(run: Run, clusters: Clusters): Promise
 
 /**
  * Three instances next to the leader send queries and commands. The leader's share is measured with few commands, minus a run with only
- * those. Many commands cannot be subtracted, because they form larger batches on a busy machine. So their processor time counts as that of the queries.
+ * those. Many commands cannot be subtracted, because they form larger batches on a busy host. So their processor time counts as that of the queries.
  */
 export async function measureShopMixed(run: Run, clusters: Clusters): Promise<void> {
   const { systems: all, load } = await sharedShops(run, clusters);

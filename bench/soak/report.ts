@@ -19,7 +19,7 @@ export interface Sample extends Readonly<Record<Figure, number | undefined>> {
 
 const peak = (values: readonly number[]): number => Math.max(...values);
 
-/** Caches and the log fill and empty in turns, so their peaks count. Latency depends on the machine, and has no limit. */
+/** Caches and the log fill and empty in turns, so their peaks count. Latency depends on the host, and has no limit. */
 const FIGURES = {
   service: { title: "heap of the service, MiB", by: peak, limit: 1.1 },
   member: { title: "heap of the member, MiB", by: peak, limit: 1.1 },

@@ -18,7 +18,7 @@ const db = await embed({
   address: process.argv[2],
   machines: new URL("./in-member.js", import.meta.url),
   consistency: "lease",
-  // A busy machine must not fail a call, or depose the leader.
+  // A busy host must not fail a call, or depose the leader.
   timeoutMs: TIMEOUT_MS,
   electionTimeoutMs: 3000,
   heartbeatIntervalMs: 300,

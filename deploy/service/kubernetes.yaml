@@ -84,7 +84,7 @@ spec:
             httpGet: { path: /healthz, port: health }
             periodSeconds: 30
             timeoutSeconds: 20
-          # Requests still arrive until all machines know that this pod stops.
+          # Requests still arrive until all hosts know that this pod stops.
           lifecycle:
             preStop: { sleep: { seconds: 5 } }
           # A leader that gets no processor time is replaced. The storage is for the data.
@@ -104,7 +104,7 @@ spec:
         runAsGroup: 1000
         fsGroup: 1000
         seccompProfile: { type: RuntimeDefault }
-      # Members on the same machine would fail together. With more "minDomains" than machines, each machine gets at most one pod. So any
+      # Members on the same host would fail together. With more "minDomains" than hosts, each host gets at most one pod. So any
       # three pods that remain after scaling down are apart. An anti-affinity would also keep a successor away until its predecessor is gone.
       topologySpreadConstraints:
         - maxSkew: 1
@@ -122,13 +122,13 @@ spec:
             matchLabels: { app: shop }
           matchLabelKeys: [pod-template-hash]
       volumes:
-        # Outlasts a crash of the container. It must not be in memory, because a machine can restart.
+        # Outlasts a crash of the container. It must not be in memory, because a host can restart.
         - { name: data, emptyDir: {} }
         - { name: credentials, secret: { secretName: shop } }
         - { name: config, configMap: { name: shop } }
         - { name: tmp, emptyDir: {} }
 ---
-# When machines are drained, only one member stops at a time.
+# When hosts are drained, only one member stops at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

@@ -1,4 +1,4 @@
-// Starts three instances of the service, each with a member and a folder of its own, as on three machines. Ctrl-C stops them.
+// Starts three instances of the service, each with a member and a folder of its own, as on three hosts. Ctrl-C stops them.
 
 import { spawn } from "node:child_process";
 import { fileURLToPath } from "node:url";

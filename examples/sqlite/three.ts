@@ -1,4 +1,4 @@
-/** Starts three instances on this machine, at the ports 3000 to 3002. */
+/** Starts three instances on this host, at the ports 3000 to 3002. */
 
 import { fork } from "node:child_process";
 

@@ -231,4 +231,4 @@ const BINARY_ADVICE =
   "Its binary for this platform is missing. Install and build on this platform, with optional dependencies, and deploy all of node_modules/@koromix";
 
 const BUNDLE_ADVICE =
-  "If this program is a bundle, leave quorate out of it, for example with --external:quorate of esbuild, and install quorate next to it. Otherwise install quorate again on this machine, with its optional dependencies";
+  "If this program is a bundle, leave quorate out of it, for example with --external:quorate of esbuild, and install quorate next to it. Otherwise install quorate again on this host, with its optional dependencies";

@@ -10,13 +10,13 @@ function usage(cpuMicros: number, residentBytes: number) {
 const begin: Sample = {
   servers: [usage(1_000_000, 10), usage(0, 30)],
   load: usage(5_000_000, 0),
-  machine: { allMicros: 10_000_000, ownMicros: 9_000_000 },
+  host: { allMicros: 10_000_000, ownMicros: 9_000_000 },
   diskBytes: 1_000_000,
 };
 const end: Sample = {
   servers: [usage(1_040_000, 20), usage(60_000, 10)],
   load: usage(6_000_000, 0),
-  machine: { allMicros: 14_000_000, ownMicros: 12_000_000 },
+  host: { allMicros: 14_000_000, ownMicros: 12_000_000 },
   diskBytes: 1_007_000,
 };
 const answered = {
@@ -43,7 +43,7 @@ describe("the figures of a measurement", () => {
   });
 
   test("resources that the operating system does not report are missing instead of 0", () => {
-    const nothing = { servers: [undefined], load: undefined, machine: undefined, diskBytes: 0 };
+    const nothing = { servers: [undefined], load: undefined, host: undefined, diskBytes: 0 };
     const measured = measuredOf(answered, nothing, nothing);
     expect(measured).toMatchObject({
       serversMicros: undefined,

@@ -88,10 +88,10 @@ describe("the printed results", () => {
   });
 
   test.each([
-    [{ syncMs: 8, othersShare: 0.02 }, "The machine was quiet: other programs used 2 %"],
-    [{ syncMs: 0.1, othersShare: 0.45 }, "The machine was busy: other programs used 45 %"],
+    [{ syncMs: 8, othersShare: 0.02 }, "The host was quiet: other programs used 2 %"],
+    [{ syncMs: 0.1, othersShare: 0.45 }, "The host was busy: other programs used 45 %"],
     [{ syncMs: 0.1, othersShare: undefined }, "Only on Linux"],
-  ])("only other programs make a machine busy, and a slow disk does not: %o", (quietness, text) => {
+  ])("only other programs make a host busy, and a slow disk does not: %o", (quietness, text) => {
     expect(asText(results({ quietness }), true)).toContain(text);
   });
 

@@ -68,7 +68,7 @@ describe("the page of a run", () => {
     const page = asPage(results({ figures: [figure({})], errors: ["<full>"] }), true);
 
     expect(page).toContain("<svg ");
-    expect(page).toContain("The machine was quiet");
+    expect(page).toContain("The host was quiet");
     expect(page).not.toMatch(/\b(src|href)=|url\(|@import|NaN/);
     expect(page).toContain("&lt;full&gt;");
     expect(page).not.toContain("<full>");

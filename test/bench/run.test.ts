@@ -10,7 +10,7 @@ import { MEASURES } from "../../bench/sections/all.ts";
 import { sum } from "../../bench/statistics.ts";
 import type { System, SystemName } from "../../bench/system.ts";
 
-const NO_SAMPLE = { servers: [], load: undefined, machine: undefined, diskBytes: 0 };
+const NO_SAMPLE = { servers: [], load: undefined, host: undefined, diskBytes: 0 };
 const ignore = (): void => undefined;
 
 function setUp(rounds = DEFAULT.rounds) {

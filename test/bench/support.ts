@@ -15,7 +15,7 @@ export function figure(over: Partial<Figure>): Figure {
 
 export function results(over: Partial<Results>): Results {
   return {
-    machine: "2 cores",
+    host: "2 cores",
     versions: { Node: "20.0.0" },
     command: "npm run bench",
     tookMs: 60_000,

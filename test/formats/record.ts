@@ -293,7 +293,7 @@ if (existsSync(target) && !changelog.includes(`## ${version()}\n\nNot released y
     `${target} exists, and the changelog does not say "Not released yet.": raise the version in package.json, because a released recording never changes`,
   );
 
-// Leases contain the name of the machine.
+// Leases contain the name of the host.
 os.hostname = () => "recorder";
 syncBuiltinESMExports();
 

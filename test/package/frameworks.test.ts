@@ -44,7 +44,7 @@ interface Recipe {
 
 interface Framework extends Recipe {
   readonly build: string;
-  /** All that a machine needs to run the build. */
+  /** All that a host needs to run the build. */
   readonly deployed: readonly string[];
   /** Whether the build runs the module that calls `embed`. */
   readonly bootstrapsCluster: boolean;
@@ -325,9 +325,9 @@ async function expectWorkingBuild(
   addHandlers?.(service);
   expect(await service.sh(build)).not.toMatch(/warning/i);
   expect(existsSync(join(service.folder, "quorate-data"))).toBe(bootstrapsCluster);
-  const machine = await temporaryFolder();
+  const host = await temporaryFolder();
   for (const path of [...deployed, ...(bootstrapsCluster ? ["quorate-data"] : [])])
-    cpSync(join(service.folder, path), join(machine, path), {
+    cpSync(join(service.folder, path), join(host, path), {
       recursive: true,
       verbatimSymlinks: true,
     });
@@ -337,7 +337,7 @@ async function expectWorkingBuild(
   const [port, memberPort] = [await freePorts(), await freePorts()];
   const instances = IDS.map((id, at) => {
     // The first instance has the default folder, which the build may have bootstrapped.
-    const QUORATE_DATA = at === 0 ? "" : join(machine, id);
+    const QUORATE_DATA = at === 0 ? "" : join(host, id);
     const environment = {
       ...memberEnvironment(id, memberPort),
       QUORATE_DATA,
@@ -347,7 +347,7 @@ async function expectWorkingBuild(
       PROTOCOL_HEADER: "x-forwarded-proto",
       BODY_SIZE_LIMIT: "Infinity",
     };
-    return { id, port: port + at, running: service.start(scripts.start, environment, machine) };
+    return { id, port: port + at, running: service.start(scripts.start, environment, host) };
   });
   for (const each of instances) await answers(each.running, each.port, each.id, "A1 belongs to n1");
   expect(instances[0]?.running.output.includes("Its data was moved")).toBe(bootstrapsCluster);

@@ -5,7 +5,7 @@ import { isRaftError } from "../../src/raft/errors.ts";
 const MAX_ATTEMPTS = 20;
 
 /**
- * Makes `target` the leader. A leader abandons a transfer after an election timeout (thesis 3.10), and a busy machine can hold a member for
+ * Makes `target` the leader. A leader abandons a transfer after an election timeout (thesis 3.10), and a busy host can hold a member for
  * that long. Only such a transfer is repeated: a refusal and all other errors reject at once.
  */
 export async function makeLeader(

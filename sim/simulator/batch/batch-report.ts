@@ -106,7 +106,7 @@ export interface BatchSummary {
   readonly operations: number;
   readonly simulatedMs: number;
   readonly realMs: number;
-  /** Processor time of all threads. On a busy machine it is less than the real time multiplied by `workers`. */
+  /** Processor time of all threads. On a busy host it is less than the real time multiplied by `workers`. */
   readonly cpuMs: number;
   /** Number of threads that ran the seeds. */
   readonly workers: number;

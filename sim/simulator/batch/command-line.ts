@@ -15,7 +15,7 @@ Runs clusters in simulated time with random faults, and checks each step. See do
   --runs N        number of seeds
   --seed N        first seed; without --runs and --time, only this one is run (1)
   --bug NAME      puts a known bug into a copy of the code, and shows how it is caught; "list" shows the names
-  --shard I/N     splits the seeds into N ranges, for N machines, and runs only range I, from 1 to N
+  --shard I/N     splits the seeds into N ranges, for N hosts, and runs only range I, from 1 to N
   --nodes N       number of nodes, 1 to 7 (chosen by each seed)
   --profile NAME  kinds of faults: ${PROFILES.join(", ")}
                   or mixed, for most of them in turn (mixed, but default with --runs or a single seed)

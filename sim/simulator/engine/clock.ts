@@ -3,7 +3,7 @@
  * while the process is paused.
  *
  * A deferred callback runs a few microseconds later, never in the same microsecond. A callback of `soon` runs together
- * with the promises of the current event, as on a real machine.
+ * with the promises of the current event, as on a real host.
  *
  * Unlike the `VirtualClock` of tests, it has no time of its own: its timers are events of the scheduler, next to packets and writes.
  */

@@ -62,7 +62,7 @@ export type Action =
    * unless it is needed for the liveness phase.
    */
   | { readonly type: "crash"; readonly target: Target; readonly downMs: number }
-  /** Stops a node in an orderly way. Then its machine loses power, and starts again after `downMs`. */
+  /** Stops a node in an orderly way. Then its host loses power, and starts again after `downMs`. */
   | { readonly type: "stop"; readonly target: Target; readonly downMs: number }
   /** Crashes `count` nodes at once: the target and those after it. */
   | {

@@ -63,7 +63,7 @@ export interface Schedule {
   readonly repairAtMs?: number;
   /** Whether the deployment reaches only one member, while the others stay well. */
   readonly isCanary?: boolean;
-  /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead machine. */
+  /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead host. */
   readonly reportsCrashes?: boolean | undefined;
   /** Time between two comparisons of the members' states. Without it, there are none. */
   readonly verifyEveryMs?: number | undefined;

@@ -7,7 +7,7 @@ export const MAX_WORKERS = 64;
 /** Number of worker threads if `--workers` is not given. */
 export const DEFAULT_WORKERS: number = workersFor(availableParallelism());
 
-/** Returns the number of worker threads for a machine with `processors` processors: one per processor, up to the maximum. */
+/** Returns the number of worker threads for a host with `processors` processors: one per processor, up to the maximum. */
 export function workersFor(processors: number): number {
   return Math.min(MAX_WORKERS, processors);
 }

@@ -1,5 +1,5 @@
 /**
- * Finds the successor of a member that has fallen silent. A machine without power closes no connections, and the members replace such a
+ * Finds the successor of a member that has fallen silent. A host without power closes no connections, and the members replace such a
  * leader long before `attemptTimeoutMs` ends. So the client asks another member to name the leader of a higher term as soon as there is
  * one.
  *

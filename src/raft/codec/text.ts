@@ -32,7 +32,7 @@ function asciiIn(bytes: Uint8Array, start: number, list: number[] | undefined): 
 }
 
 /**
- * Compares by UTF-16 code units: this order is the same on every machine, unlike the order of a locale. Uses `===`, because
+ * Compares by UTF-16 code units: this order is the same on every host, unlike the order of a locale. Uses `===`, because
  * it is faster for strings than a second `<`.
  */
 export function compareText(left: string, right: string): number {

@@ -29,7 +29,7 @@ import type { OpenedStorage, Storage, StorageIdentity } from "../interfaces/stor
 export interface StorageFixture {
   /** Returns a new storage on this fixture's data. The test case opens the storage. */
   readonly create: () => Storage;
-  /** Simulates a crash of the process and the machine. Writes that are not durable are lost. Only this can show a missing sync. */
+  /** Simulates a crash of the process and the host. Writes that are not durable are lost. Only this can show a missing sync. */
   readonly crash?: () => Promise<void>;
   /**
    * A module that Node can import, with the default export `(folder: string) => Storage`. One case runs it in a process of its own, and kills

@@ -68,5 +68,5 @@ class SystemClock implements Clock {
 
 const NOW: Promise<void> = Promise.resolve();
 
-/** The clock of this machine. */
+/** The clock of this host. */
 export const systemClock: Clock = new SystemClock();

@@ -332,7 +332,7 @@ export interface TransportHandler {
   /**
    * Called when the process of the member `id` has probably ended: its connection has closed, and a new one has failed. If it was the
    * leader, the others elect a new one without waiting for their election timeout. The report may be repeated, and may be wrong: safety
-   * does not depend on it. A transport need not notice a machine that dies silently.
+   * does not depend on it. A transport need not notice a host that dies silently.
    */
   onPeerGone?(id: NodeId): void;
   /** Returns this member's current identity, which the transport sends in each handshake. */

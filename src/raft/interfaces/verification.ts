@@ -83,6 +83,6 @@ export interface Checksum {
 export interface Repaired {
   /** Log index of the state that the member has received. */
   readonly index: LogIndex;
-  /** The path of a backup of the member's former state, on the member's machine. `undefined` if the storage does not keep such backups. */
+  /** The path of a backup of the member's former state, on the member's host. `undefined` if the storage does not keep such backups. */
   readonly kept: string | undefined;
 }

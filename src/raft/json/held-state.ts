@@ -46,7 +46,7 @@ const SLICE_MS = 8;
 const STEP = 2048;
 const PIECE_BYTES = 49_152;
 
-/** Time in milliseconds for which V8 may block: per key of the largest object, and per object. It allows for growth and a busy machine. */
+/** Time in milliseconds for which V8 may block: per key of the largest object, and per object. It allows for growth and a busy host. */
 const GRACE_MS = { perKey: 0.004, perObject: 0.0005, unit: 50, max: 10_000 };
 
 /** Minimum time in milliseconds between two looks at the heap. */

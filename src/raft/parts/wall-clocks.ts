@@ -161,7 +161,7 @@ export class WallClocks implements Part {
     this.#offset = Math.min(Math.max(former, wallTime - clock.now()), wallTime + 1 - before);
     const jumpMs = this.#offset - former;
     if (Math.abs(jumpMs) <= JUMP_MS) return wallTime;
-    // The other clocks may have jumped, too: all of them do if the machines were suspended.
+    // The other clocks may have jumped, too: all of them do if the hosts were suspended.
     this.#readings.clear();
     this.#readings.set(raft.id, OWN);
     if (this.#correction !== undefined) this.#correction -= jumpMs;

@@ -40,7 +40,7 @@ export async function withIdentity(
   return { ...member, id, address };
 }
 
-/** Returns whether another machine has named the data, but has never used it. All instances of an image that a build has run in have such data. */
+/** Returns whether another host has named the data, but has never used it. All instances of an image that a build has run in have such data. */
 export async function isFromBuild(data: string): Promise<boolean> {
   const stored = await storedIn(data);
   return stored !== undefined && stored.isBlank && !stored.name.startsWith(hostPrefix());
@@ -60,7 +60,7 @@ export async function refusalToLeave(
 }
 
 /**
- * Returns the address of this machine to which `discover` leads, or else its only external one. A name server may list an instance only some
+ * Returns the address of this host to which `discover` leads, or else its only external one. A name server may list an instance only some
  * time after its start. Rejects with `RAFT_INVALID_OPTION` if the choice is not clear.
  */
 export async function addressFor(discover: string | readonly string[]): Promise<string> {
@@ -87,7 +87,7 @@ export async function addressFor(discover: string | readonly string[]): Promise<
   const [only, ...others] = new Set((listed.length > 0 ? listed : external).map(formatAddress));
   if (only !== undefined && others.length === 0) return only;
   const problem = only === undefined ? "has no address" : `has ${[only, ...others].join(" and ")}`;
-  const text = `this machine ${problem} for ${[discover].flat().join()}: set the address at which the other instances reach this one`;
+  const text = `this host ${problem} for ${[discover].flat().join()}: set the address at which the other instances reach this one`;
   throw rejection("RAFT_INVALID_OPTION", text);
 }
 

@@ -76,7 +76,7 @@ export interface ServiceOptions
   readonly id?: string | undefined;
   /**
    * The `host:port` at which peers and clients reach this member. Default: this member's address in `peers`, or a free loopback port if
-   * there are no peers. With `discover`, it is the address of this machine to which the name leads, or else its only external one.
+   * there are no peers. With `discover`, it is the address of this host to which the name leads, or else its only external one.
    */
   readonly address?: string | undefined;
   /** Receives the log lines of the member, in the process that runs it. By default they are written to standard error. */
@@ -108,7 +108,7 @@ export interface ServiceSettings {
   readonly tcp: TcpTransportOptions;
   /** The addresses of the other peers, or those in `discover`. */
   readonly others: readonly string[];
-  /** For the client in this process. A long election timeout means a slow network or slow machines. */
+  /** For the client in this process. A long election timeout means a slow network or slow hosts. */
   readonly attemptTimeoutMs: number;
 }
 
@@ -272,7 +272,7 @@ function peersFrom(given: NonNullable<ServiceOptions["peers"]>): readonly Peer[]
   });
 }
 
-/** Finds this machine among the peers without a name lookup, which fails in many containers until they are ready. */
+/** Finds this host among the peers without a name lookup, which fails in many containers until they are ready. */
 function ownId(peers: readonly Peer[]): string {
   const name = hostname().toLowerCase();
   const addresses = Object.values(networkInterfaces()).flatMap((list = []) =>
@@ -286,7 +286,7 @@ function ownId(peers: readonly Peer[]): string {
   if (found[0] !== undefined && found.length === 1) return found[0].id;
   const ids = (found.length === 0 ? peers : found).map(({ id }) => id).join(", ");
   const problem = found.length === 0 ? "no peer has" : "several peers have";
-  const text = `${problem} the name or an address of this machine (${name}): set id or QUORATE_ID to one of ${ids}`;
+  const text = `${problem} the name or an address of this host (${name}): set id or QUORATE_ID to one of ${ids}`;
   throw rejection("RAFT_INVALID_OPTION", text);
 }
 

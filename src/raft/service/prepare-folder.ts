@@ -84,7 +84,7 @@ async function prepare(settings: ServiceSettings, owner: Owner, logger: Logger):
     const aside = join(folder, `${UNUSED}${Math.floor(systemClock.wallTime())}`);
     for (const name of DATA) await move(folder, aside, [name]);
     logger.warn(
-      `${folder} was ${wasAlone ? "bootstrapped as a cluster of one" : "created on another machine"}, perhaps by a build, and never stored anything. Its data was moved to ${aside}, which you can delete`,
+      `${folder} was ${wasAlone ? "bootstrapped as a cluster of one" : "created on another host"}, perhaps by a build, and never stored anything. Its data was moved to ${aside}, which you can delete`,
     );
   }
   assertSameKind(folder, settings);

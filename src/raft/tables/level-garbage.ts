@@ -140,7 +140,7 @@ export class Garbage {
       garbageBytes += share * bytes;
     }
     const now = systemClock.now();
-    // A probe is slow once after many deletes, and on a busy machine. That must not delay the next ones for minutes.
+    // A probe is slow once after many deletes, and on a busy host. That must not delay the next ones for minutes.
     const durationMs = Math.min(now - startedAt, MAX_PROBE_MS * slices.length + 250);
     this.#probes = { endedAt: now, durationMs };
     if (garbageBytes >= Math.max(MIN_GARBAGE_BYTES, MIN_DATABASE_SHARE * totalBytes)) {

@@ -21,7 +21,7 @@ import { backoffMs } from "../util/promises.ts";
 const MIN_DELAY_MS = 20;
 const MAX_DELAY_MS = 2000;
 
-/** Attempts on one machine are cheap. Short pauses let an empty member bootstrap its cluster soon; see `Transport.redialMs`. */
+/** Attempts on one host are cheap. Short pauses let an empty member bootstrap its cluster soon; see `Transport.redialMs`. */
 const MAX_LOOPBACK_DELAY_MS = 100;
 
 /** Minimum time between two immediate attempts after the end of a connection, in milliseconds. */

@@ -121,7 +121,7 @@ export class TcpServer {
 
   /**
    * Starts listening. Rejects with `RAFT_ADDRESS_IN_USE`, or with `RAFT_INVALID_OPTION` if the address does not belong to
-   * this machine.
+   * this host.
    */
   listen(): Promise<void> {
     const { listen } = this.#options;

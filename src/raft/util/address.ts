@@ -46,7 +46,7 @@ export function familyOf(text: string): 0 | 4 | 6 {
   return text.startsWith("[") ? 6 : /^[\d.]+:/.test(text) ? 4 : 0;
 }
 
-/** Returns whether only programs on this machine can connect to `host`. */
+/** Returns whether only local programs can connect to `host`. */
 export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(?:\.\d{1,3}){3}$/.test(host);
 }

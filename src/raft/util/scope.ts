@@ -3,7 +3,7 @@
 import { isRaftError, RaftError, type Outcome } from "../errors.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 
-/** The part of a `Clock` that a scope needs. `AbortSignal.timeout` would always use the clock of the machine. */
+/** The part of a `Clock` that a scope needs. `AbortSignal.timeout` would always use the clock of the host. */
 interface Timers {
   setTimer(delayMs: number, callback: () => void): { cancel(): void };
 }

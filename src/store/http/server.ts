@@ -72,7 +72,7 @@ export async function serveHttp(client: Client, options: HttpServerOptions): Pro
     const advice = "use TLS and a token (--https-cert, --https-key, --bearer-file), or --insecure";
     throw rejection(
       "RAFT_INVALID_OPTION",
-      `other machines could use the store at ${listen}: ${advice}`,
+      `other hosts could use the store at ${listen}: ${advice}`,
     );
   }
   const front = new Front(client, options);

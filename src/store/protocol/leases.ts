@@ -39,7 +39,7 @@ export const leaseCommands = {
     fields: {
       /** The lease ends if it is not renewed for this long, in milliseconds. */
       ttlMs: leaseTtlRule,
-      /** The name of the machine that holds the lease, for operators. */
+      /** The name of the host that holds the lease, for operators. */
       host: textUpTo(255),
       /** The id of the process that holds the lease, for operators. */
       process: integer(0),

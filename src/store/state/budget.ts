@@ -2,7 +2,7 @@
  * Limits how many due things may end between two ticks. It is replicated, so all members do the same work in each entry.
  *
  * A limit per entry would not be enough: a thousand waiting calls would each do that much work. A limit per millisecond would be too high
- * for a slow machine. But the leader sends the next tick only when it has applied the last one, so a call waits for about one budget.
+ * for a slow host. But the leader sends the next tick only when it has applied the last one, so a call waits for about one budget.
  */
 
 import type { StateTable } from "../../raft/interfaces/tables.ts";

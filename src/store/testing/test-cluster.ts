@@ -337,7 +337,7 @@ function observed(calls: StoreCalls, world: World, leases: Set<number>): StoreCa
 }
 
 /**
- * Runs commands with a limit on their processor time, so that a test does not depend on the load of the machine. `node:vm` only limits real
+ * Runs commands with a limit on their processor time, so that a test does not depend on the load of the host. `node:vm` only limits real
  * time. So a command that it interrupts too early runs again, with twice the time and the same random numbers.
  */
 function commandRunner(now: () => number): RunCommands {

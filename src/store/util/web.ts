@@ -61,7 +61,7 @@ export function readBody(
 
 /**
  * Returns whether the `Host` header is `localhost`, an IP address or one of `names` (in lower case). This stops DNS rebinding: a web site
- * can point its own name to this machine, but the browser then sends that name. The port is ignored, because a tunnel can change it.
+ * can point its own name to this host, but the browser then sends that name. The port is ignored, because a tunnel can change it.
  */
 export function hasOwnHost(
   { headers }: Pick<Exchange, "headers">,

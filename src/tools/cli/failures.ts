@@ -50,7 +50,7 @@ export function exitCodeOf(error: unknown): number {
 }
 
 /**
- * Returns whether a system call has failed. This can be temporary: after a power failure, a machine may not have its address or DNS yet.
+ * Returns whether a system call has failed. This can be temporary: after a power failure, a host may not have its address or DNS yet.
  */
 function isFromSystem(cause: unknown): boolean {
   return cause instanceof Error && "syscall" in cause;

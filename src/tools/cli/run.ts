@@ -12,7 +12,7 @@ export const COMMANDS: Readonly<
   Record<string, readonly [summary: string, () => Promise<Declare>]>
 > = {
   start: [
-    "run a cluster on this machine, with a dashboard",
+    "run a cluster on this host, with a dashboard",
     async () => (await import("./commands/start.ts")).start,
   ],
   playground: [
@@ -20,7 +20,7 @@ export const COMMANDS: Readonly<
     async () => (await import("./commands/playground.ts")).playground,
   ],
   node: [
-    "run one member, for a cluster of several machines",
+    "run one member, for a cluster of several hosts",
     async () => (await import("./commands/node.ts")).node,
   ],
   secret: [
@@ -112,7 +112,7 @@ export const COMMANDS: Readonly<
 /** The summaries of the programs in the folders next to `src`. Each reads `process.argv`, has its own help, and sets the exit code. */
 export const PROGRAMS: Readonly<Record<string, string>> = {
   sim: "test quorate in simulated clusters with random faults",
-  bench: "measure writes, reads and failover, on this machine or in a running cluster",
+  bench: "measure writes, reads and failover, on this host or in a running cluster",
 };
 
 /** The commands under each heading of the help. */

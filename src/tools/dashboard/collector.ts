@@ -46,7 +46,7 @@ export class Collector {
   #onFirstState: () => void = () => undefined;
   readonly #firstState = new Promise<void>((resolve) => (this.#onFirstState = resolve));
 
-  /** Starts to ask the members, with the endpoints and the credentials of the client. `demo` is only for a cluster on this machine. */
+  /** Starts to ask the members, with the endpoints and the credentials of the client. `demo` is only for a cluster on this host. */
   constructor(client: Client, demo?: Demo) {
     const { clock, endpoints, link } = partsOf(client).calls.settings;
     this.#client = client;

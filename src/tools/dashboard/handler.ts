@@ -133,7 +133,7 @@ export function pageHandler(context: Context, origin?: string): DashboardHandler
 
 /**
  * Returns whether a page of another origin has sent the request. Pages cannot forge these headers. Browsers send `Sec-Fetch-Site` only with
- * HTTPS or to this machine. They send `Origin` with each POST, and with each GET whose answer another origin could read.
+ * HTTPS or to this host. They send `Origin` with each POST, and with each GET whose answer another origin could read.
  */
 function isForeign({ headers }: Exchange, own: string | undefined): boolean {
   const { "sec-fetch-site": site, origin, host } = headers;

@@ -15,7 +15,7 @@ export interface Context extends PageSettings {
   readonly client: Client;
   /** Returns the state of the cluster, or `undefined` if the client is closed. */
   readonly state: () => Promise<DashboardState | undefined>;
-  /** Controls the member processes. Only set for a cluster on this machine. */
+  /** Controls the member processes. Only set for a cluster on this host. */
   readonly demo?: Demo | undefined;
 }
 

@@ -1,5 +1,5 @@
 /**
- * Serves the page of `quorate dashboard` and `quorate start` on this machine. Other local programs and web sites must not read or change
+ * Serves the page of `quorate dashboard` and `quorate start` on this host. Other local programs and web sites must not read or change
  * the cluster. So each request needs the secret token in its path, and must come from the page itself.
  */
 
@@ -32,7 +32,7 @@ export interface ServerOptions {
   readonly allowsChanges: boolean;
   /** The port of the page, or 0 for a free one. */
   readonly port: number;
-  /** Controls the member processes. Only set for a cluster on this machine. */
+  /** Controls the member processes. Only set for a cluster on this host. */
   readonly demo?: Demo | undefined;
 }
 

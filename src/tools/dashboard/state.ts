@@ -29,7 +29,7 @@ interface Disk {
   readonly freeBytes: number;
 }
 
-/** State of the process of a member that runs on this machine. It is `"ended"` if the member has failed or was removed. */
+/** State of the process of a member that runs on this host. It is `"ended"` if the member has failed or was removed. */
 export type Control = "running" | "killed" | "paused" | "cut-off" | "ended";
 
 export interface Member {
@@ -49,7 +49,7 @@ export interface Member {
   readonly behind: number | undefined;
   /** Explains why the member does not answer, or what it waits for. */
   readonly problem: string | undefined;
-  /** The state of the member's process, or `undefined` unless the cluster runs on this machine. */
+  /** The state of the member's process, or `undefined` unless the cluster runs on this host. */
   readonly control: Control | undefined;
 }
 
@@ -96,7 +96,7 @@ export interface CounterState {
 }
 
 export interface LockHolder {
-  /** The process and its machine: `4711@host`. */
+  /** The process and its host: `4711@host`. */
   readonly process: string;
   /** Time for which the process has held the lock or waited for it. */
   readonly durationMs: number;
@@ -151,13 +151,13 @@ export interface DashboardState {
   /** The locks, or `undefined` if they have not been read yet. */
   readonly locks: LockList | undefined;
   readonly twoPhase: TwoPhaseList | undefined;
-  /** Whether this machine can pause a process. */
+  /** Whether this host can pause a process. */
   readonly canPause: boolean;
-  /** The state of the test counter, or `undefined` unless the cluster runs on this machine. */
+  /** The state of the test counter, or `undefined` unless the cluster runs on this host. */
   readonly counter: CounterState | undefined;
 }
 
-// Actions of the page on a cluster that runs on this machine. `quorate start` carries them out.
+// Actions of the page on a cluster that runs on this host. `quorate start` carries them out.
 
 export const MEMBER_ACTIONS = [
   "kill",

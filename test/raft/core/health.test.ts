@@ -1,4 +1,4 @@
-/** Tests of a leader that judges by progress whether it still does its job, and of elections on slow machines. */
+/** Tests of a leader that judges by progress whether it still does its job, and of elections on slow hosts. */
 
 import { describe, expect, test } from "vitest";
 import type { Message } from "../../../src/raft/core/message.ts";

@@ -1,6 +1,6 @@
 /**
  * Tests of failover with real sockets. Each member reaches each other one through a proxy of its own. The clock advances by one millisecond
- * per turn of the event loop, so the times do not depend on the load of the machine.
+ * per turn of the event loop, so the times do not depend on the load of the host.
  */
 // @module-tag slow
 

@@ -81,7 +81,7 @@ export async function banksOf(codes: readonly Code[], options: object = {}) {
   const run = (...args: string[]) => quorate(...args, "--endpoints", numbers.map(addressOf).join());
   await Promise.all(codes.map((code, position) => start(position + 1, code)));
   await Promise.all(numbers.map((n) => at(n).ask("ready")));
-  /** Only the leader takes the request, and a transfer can fail on a busy machine. */
+  /** Only the leader takes the request, and a transfer can fail on a busy host. */
   async function lead(n: number): Promise<void> {
     const roleAfterRequest = async () => {
       await Promise.allSettled(numbers.map((each) => at(each).ask("handOver", `n${n}`)));

@@ -23,7 +23,7 @@ test.each([
   async (rows, ms, outcome) => {
     const { at, clock, settle, propose } = await membersOf(reading(1), reading(2));
     await propose(1, "fill", [rows, 0]);
-    // The machine is busy: each look at the clock takes time.
+    // The host is busy: each look at the clock takes time.
     const now = clock.now.bind(clock);
     const busyUntil = now() + ms;
     clock.now = () => (now() < busyUntil && clock.leap(ms / 300), now());

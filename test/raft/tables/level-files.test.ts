@@ -365,7 +365,7 @@ test("the backup of a member that has stopped before the move has the records of
   expect(await restored(third)).toEqual(await restored(from));
 });
 
-/** Makes each write seem to take this long, whatever the machine. */
+/** Makes each write seem to take this long, whatever the host. */
 function writesTake(ms: number): void {
   let now = systemClock.now();
   const spy = vi.spyOn(systemClock, "now").mockImplementation(() => (now += ms));

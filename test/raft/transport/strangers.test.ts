@@ -21,7 +21,7 @@ const LIMITS = connectionLimits();
 
 /** Connects a client, and resolves when the member has returned a frame of it. */
 async function echo(address: string, tls?: TlsOptions): Promise<void> {
-  // On a busy machine, the strangers need longer to connect than a handshake may take.
+  // On a busy host, the strangers need longer to connect than a handshake may take.
   const link = new TcpClientLink({ tls, clock: new ManualTimers() });
   onTestFinished(() => link.close());
   const frames = new Events<Uint8Array>();

@@ -29,7 +29,7 @@ import {
 import { ManualTimers } from "../../support/manual-clock.ts";
 import dns from "node:dns";
 
-/** The options of a member that says that it is on another machine. Nothing dials this address. */
+/** The options of a member that says that it is on another host. Nothing dials this address. */
 const FAR = { address: "192.0.2.1:7000", listen: "127.0.0.1:0" };
 
 const cleanups: (() => void)[] = [];
@@ -975,7 +975,7 @@ describe("listening", () => {
     });
   });
 
-  test("listening on an address of another machine rejects with RAFT_INVALID_OPTION", async () => {
+  test("listening on an address of another host rejects with RAFT_INVALID_OPTION", async () => {
     await expect(
       TestNode.start("n1", { listen: "localhost.invalid:0" }).catch((error: unknown) => error),
     ).resolves.toMatchObject({ code: "RAFT_INVALID_OPTION" });

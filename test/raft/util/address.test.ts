@@ -34,7 +34,7 @@ test.each([
   );
 });
 
-test("isLoopback accepts only addresses that other machines cannot reach", () => {
+test("isLoopback accepts only addresses that other hosts cannot reach", () => {
   expect(["127.0.0.1", "127.1.2.3", "::1", "localhost"].every(isLoopback)).toBe(true);
   expect(["0.0.0.0", "::", "10.0.0.1", "127.example.com", "example.com"].some(isLoopback)).toBe(
     false,

@@ -203,7 +203,7 @@ describe("discover (embedding rule 30)", () => {
     await expect(db.get("k")).rejects.toMatchObject({ code: "RAFT_STOPPED" });
   });
 
-  test("an unused folder from another machine is moved aside, so that the instances of an image differ", async () => {
+  test("an unused folder from another host is moved aside, so that the instances of an image differ", async () => {
     const { optionsOf } = await instances();
     await (await start({ ...optionsOf(0), id: "builder" })).close();
     const db = await start(optionsOf(0));
@@ -212,7 +212,7 @@ describe("discover (embedding rule 30)", () => {
     expect(existsSync(join(optionsOf(0).data, "log"))).toBe(true);
   });
 
-  test("a folder from another machine is not moved aside if its state is older than its blank log", async () => {
+  test("a folder from another host is not moved aside if its state is older than its blank log", async () => {
     const options = (await instances()).optionsOf(0);
     await (await start({ data: options.data })).close();
     for (const name of ["guard", "log"]) rmSync(join(options.data, name), { recursive: true });
@@ -223,7 +223,7 @@ describe("discover (embedding rule 30)", () => {
     expect(readdirSync(options.data).join()).not.toContain("unused-");
   });
 
-  test("the address is the one of this machine to which the name leads, unless there are several", async () => {
+  test("the address is the one of this host to which the name leads, unless there are several", async () => {
     expect(await addressFor(["192.0.2.1:7000", "127.0.0.1:7001"])).toBe("127.0.0.1:7001");
     expect(await addressFor(["[::1]:7001", "127.0.0.1:7001"])).toBe("127.0.0.1:7001");
     await expect(addressFor(["127.0.0.1:7001", "127.0.0.1:7002"])).rejects.toThrow(

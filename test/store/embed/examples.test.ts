@@ -83,7 +83,7 @@ test("the first program runs unchanged as three processes, which agree on the ow
 
 test("the README's commands make one cluster of three instances of the first example @slow", async () => {
   const [project, port] = [await Project.of("first"), await freePorts()];
-  // On one machine, a list of addresses stands for the name, and each instance must be told its own.
+  // On one host, a list of addresses stands for the name, and each instance must be told its own.
   const addresses = IDS.map((_, at) => `127.0.0.1:${port + at}`);
   project.edit("main.ts", "embed({", "$& address: process.env.ADDRESS,");
   const [, variables = "", file = "", command = ""] =
@@ -134,7 +134,7 @@ test("the Fastify example runs under node:cluster, and its workers answer their 
   const [project, port] = [await Project.of("fastify"), await freePorts()];
   const paying = 'console.log("paying"); await setTimeout(1_000,';
   project.edit("server.ts", "await setTimeout(200,", paying);
-  // The member can move twice before the payment ends. On an overloaded machine, that takes longer than a call waits by default.
+  // The member can move twice before the payment ends. On an overloaded host, that takes longer than a call waits by default.
   project.edit(
     "server.ts",
     "embed({",

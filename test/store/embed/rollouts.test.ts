@@ -130,7 +130,7 @@ test("store rule 360: while a unique field is renamed, a command that keeps it d
   });
   const db = await deploy(3, shop);
   await deploy(2, shop);
-  // The pass must outlast the command on any machine.
+  // The pass must outlast the command on any host.
   msPerRow = 1;
 
   await db.use(shop).visit("u9999");

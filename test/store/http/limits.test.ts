@@ -92,7 +92,7 @@ test("a renewal needs less than a second next to 1,000 polls and 100 slow connec
   const [startedAt, usage] = [members.clock.now(), process.cpuUsage()];
   await front.call("leases/renew", { lease });
 
-  // It neither waits nor computes for long. Real time would also count the other programs of the machine.
+  // It neither waits nor computes for long. Real time would also count the other programs of the host.
   expect(members.clock.now() - startedAt).toBeLessThan(1000);
   expect(process.cpuUsage(usage).user / 1000).toBeLessThan(1000);
   expect((await front.post("locks/acquire", { name: "l", lease, request: 1 })).status).toBe(429);

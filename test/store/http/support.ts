@@ -56,7 +56,7 @@ const STEP_MS = 5;
 
 /**
  * The time of the members and their clients advances by one small step per turn of the event loop, at most as fast as real time. So a busy
- * machine causes neither an election nor a timeout, nor the end of a lease. The time of a `Cluster` would stand still while a test waits for a socket.
+ * host causes neither an election nor a timeout, nor the end of a lease. The time of a `Cluster` would stand still while a test waits for a socket.
  */
 export class Members {
   readonly clock = new ManualTimers();

@@ -29,9 +29,9 @@ const TTL_MS = isLong ? 3000 : 2000;
 const ROUND_MS = isLong ? 10_000 : 0;
 /** Time that a paused process stays paused after another one has taken over. */
 const LATE_MS = 1000;
-/** Maximum duration of each step, also on a busy machine. */
+/** Maximum duration of each step, also on a busy host. */
 const LONG_TIMEOUT_MS = 60_000;
-/** Maximum time until another process continues. In a short run, other tests can keep the machine busy. */
+/** Maximum time until another process continues. In a short run, other tests can keep the host busy. */
 const TAKEOVER_MS = isLong ? TTL_MS + 2000 : LONG_TIMEOUT_MS;
 
 /** The process is disturbed after a request with this method: it has run a job, or is about to write the counter. */

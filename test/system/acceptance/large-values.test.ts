@@ -1,4 +1,4 @@
-/** Compares 8 and 100 connections that each put and get a value of 900 KiB in turn. It prints the ratio of their rates, and needs a quiet machine. */
+/** Compares 8 and 100 connections that each put and get a value of 900 KiB in turn. It prints the ratio of their rates, and needs a quiet host. */
 
 import { fork } from "node:child_process";
 import { randomBytes } from "node:crypto";

@@ -42,7 +42,7 @@ const BACKLOG = isLong ? 1_000 : 60;
 const NEWSLETTERS = isLong ? 1_000 : 50;
 /** Time for which the external services are down. */
 const OUTAGE_MS = isLong ? 10_000 : 1_000;
-/** Maximum duration of each step, also on a busy machine. */
+/** Maximum duration of each step, also on a busy host. */
 const LONG_TIMEOUT_MS = isLong ? 240_000 : 60_000;
 
 interface Message {

@@ -12,7 +12,7 @@ import { Applications } from "./applications.ts";
 import { serve } from "./serve.ts";
 
 const PROGRAM = new URL("workflow-worker.mjs", import.meta.url);
-/** Maximum duration of each wait, also on a busy machine. */
+/** Maximum duration of each wait, also on a busy host. */
 const LONG_TIMEOUT_MS = 60_000;
 const longTimeout = { timeoutMs: LONG_TIMEOUT_MS };
 

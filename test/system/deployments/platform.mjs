@@ -1,7 +1,7 @@
 /**
  * Plays a platform for real processes. Each instance has a host name, a network namespace, an address and a folder of its own, and finds
  * the others through dnsmasq. Needs root, `ip` and `dnsmasq`. `npm run tool` starts it in namespaces of their own, so it leaves
- * the machine unchanged. `LOGS=1` shows the logs of the instances.
+ * the host unchanged. `LOGS=1` shows the logs of the instances.
  */
 
 import assert from "node:assert/strict";

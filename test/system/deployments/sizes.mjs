@@ -1,6 +1,6 @@
 /**
  * Measures what more instances cost: `npm run tool -- instances`. One outside client writes with 64 callers to clusters of 3, 6 and 12
- * instances in turns. All instances share this machine, so the leader's processor time says more than the rate. See `platform.mjs`.
+ * instances in turns. All instances share this host, so the leader's processor time says more than the rate. See `platform.mjs`.
  */
 
 import { readFileSync } from "node:fs";

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs Kubernetes with five kubelets in three zones on this machine, without pulling an image. Needs root, Debian 12 with cgroup v1, and micromamba.
+# Runs Kubernetes with five kubelets in three zones on this host, without pulling an image. Needs root, Debian 12 with cgroup v1, and micromamba.
 #
 #   cluster.sh up FOLDER                      downloads the programs into FOLDER, and starts the cluster
 #   source FOLDER/env                         sets PATH, KUBECONFIG and BUILD_IMAGE for this cluster
@@ -181,7 +181,7 @@ node() {
   ip route add default via 10.77.0.1
   for n in "${NODES[@]}"; do [ "$n" = "$1" ] || ip route add "10.78.$n.0/24" via "10.77.0.1$n"; done
   echo 1 >/proc/sys/net/ipv4/ip_forward
-  # The kubelet insists on these settings of the kernel. It gets private files, so that the machine stays as it is.
+  # The kubelet insists on these settings of the kernel. It gets private files, so that the host stays as it is.
   for setting in vm/overcommit_memory=1 kernel/panic=10 kernel/panic_on_oops=1; do
     echo "${setting#*=}" >"/run/${setting//\//-}"
     mount --bind "/run/${setting//\//-}" "/proc/sys/${setting%=*}"
@@ -260,7 +260,7 @@ enter_cgroups() {
   while read -r cgroup; do
     mkdir "$cgroup"
     for file in cpuset.cpus cpuset.mems; do [ ! -e "$cgroup/$file" ] || cat "$cgroup/../$file" >"$cgroup/$file"; done
-    # Otherwise the whole cluster would get as much processor time as one other process of the machine.
+    # Otherwise the whole cluster would get as much processor time as one other process of the host.
     [ ! -e "$cgroup/cpu.shares" ] || echo 20480 >"$cgroup/cpu.shares"
     echo $BASHPID >"$cgroup/cgroup.procs"
   done

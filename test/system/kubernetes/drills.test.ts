@@ -86,7 +86,7 @@ function drill(
 
 const zonesOf = (members: readonly Member[]) => new Set(members.map(({ zone }) => zone)).size;
 
-/** Waits until the members are exactly the pods, all are ready and on different machines, and three of them vote. */
+/** Waits until the members are exactly the pods, all are ready and on different hosts, and three of them vote. */
 async function untilWhole(pods: Installation, count = 3): Promise<void> {
   await vi.waitFor(
     async () => {
@@ -147,7 +147,7 @@ async function withoutLoss(...args: Parameters<typeof withClient>): Promise<void
   await args[1].annotate(`${errors.length} requests to the service have failed`);
 }
 
-/** Ends pods as the failure of their machines does: they hand over nothing, and their data is gone. */
+/** Ends pods as the failure of their hosts does: they hand over nothing, and their data is gone. */
 async function destroy(pods: Installation, ...names: readonly string[]): Promise<void> {
   await Promise.all(names.map((name) => pods.signal(name, "STOP")));
   const claims = names.map((name) => `data-${name}`).join(" ");
@@ -239,7 +239,7 @@ drill("a drain evicts the leader, and a second drain has to wait", async (pods, 
     // The selector spares the pod of the client.
     const drain = "kubectl drain --pod-selector app=quorate --delete-emptydir-data";
     try {
-      // No machine takes the successor.
+      // No host takes the successor.
       await pods.run(
         "kubectl cordon --selector kubernetes.io/os",
         `${drain} ${first} --timeout 1m`,

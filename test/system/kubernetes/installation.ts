@@ -168,7 +168,7 @@ export class Installation {
     return this.run(`kubectl get pod ${pod} --output jsonpath={.spec.nodeName}`);
   }
 
-  /** Sends a signal from the machine of the pod. Inside of the container, the first process is immune to these two. */
+  /** Sends a signal from the host of the pod. Inside of the container, the first process is immune to these two. */
   async signal(pod: string, signal: "KILL" | "STOP"): Promise<void> {
     const spec = { hostPID: true, nodeName: await this.nodeOf(pod) };
     const uid = await this.run(`kubectl get pod ${pod} --output jsonpath={.metadata.uid}`);

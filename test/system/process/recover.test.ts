@@ -13,7 +13,7 @@ import {
   temporaryFolder,
   TIMING,
 } from "../../tools/cli/support.ts";
-import { comeBack, Machines } from "./machines.ts";
+import { comeBack, Hosts } from "./hosts.ts";
 
 const DISTANCE = 2 ** 32;
 
@@ -25,8 +25,8 @@ function connect(...endpoints: readonly string[]): Client {
 
 test("a backup under load contains every acknowledged write and no half transfer, and can be restored", async () => {
   const folder = await temporaryFolder();
-  const machines = await Machines.cluster(MEMBER_IDS);
-  const addresses = MEMBER_IDS.map((id) => machines.address(id));
+  const hosts = await Hosts.cluster(MEMBER_IDS);
+  const addresses = MEMBER_IDS.map((id) => hosts.address(id));
   const client = connect(...addresses);
   // Several parts, so that transfers happen while the backup is being read. Their keys are the first and the last one.
   for (let at = 0; at < 20; at += 1) await client.put(`ballast ${at}`, "x".repeat(200_000));
@@ -73,33 +73,33 @@ test("a backup under load contains every acknowledged write and no half transfer
 });
 
 test("after the loss of a majority, one member keeps all data, refuses an old member, and the cluster grows again", async () => {
-  const machines = await Machines.cluster(MEMBER_IDS, { killable: ["n3"] });
-  await machines.underLoad(MEMBER_IDS, async () => undefined);
-  const left = ["--data", machines.folder("n3"), "--lost", "n1,n2"];
+  const hosts = await Hosts.cluster(MEMBER_IDS, { killable: ["n3"] });
+  await hosts.underLoad(MEMBER_IDS, async () => undefined);
+  const left = ["--data", hosts.folder("n3"), "--lost", "n1,n2"];
   const tooEarly = await quorate("backup", join(await temporaryFolder(), "backup"), ...left);
   expect(tooEarly).toMatchObject({ code: 1, stdout: "" });
   expect(tooEarly.stderr).toMatch(/^RAFT_DATA_IN_USE: .* in use/);
-  await machines.member("n3").kill();
-  for (const id of ["n1", "n2"]) await machines.member(id).stop();
-  await comeBack(machines, "n3", ...left);
+  await hosts.member("n3").kill();
+  for (const id of ["n1", "n2"]) await hosts.member(id).stop();
+  await comeBack(hosts, "n3", ...left);
 
-  const survivor = await machines.start("n3", ...MEMBER_IDS);
+  const survivor = await hosts.start("n3", ...MEMBER_IDS);
   await survivor.until(({ role, commitIndex }) => role === "leader" && commitIndex > DISTANCE);
-  await machines.expectAllWrites();
-  const old = await machines.start("n1", ...MEMBER_IDS);
+  await hosts.expectAllWrites();
+  const old = await hosts.start("n1", ...MEMBER_IDS);
   await old.logs(/n3 refuses n1: RAFT_WRONG_CLUSTER/);
   expect((await survivor.status()).members.map(({ id }) => id)).toEqual(["n3"]);
   await old.stop();
 
-  await machines.underLoad(["n3"], async (progress) => {
+  await hosts.underLoad(["n3"], async (progress) => {
     for (const id of ["n1", "n2"]) {
-      machines.insertDisk(id, "new");
-      await machines.start(id, ...MEMBER_IDS);
+      hosts.insertDisk(id, "new");
+      await hosts.start(id, ...MEMBER_IDS);
     }
-    const add = machines.addressesOf("n1", "n2");
-    expect(await machines.change({ add })).toEqual(MEMBER_IDS);
+    const add = hosts.addressesOf("n1", "n2");
+    expect(await hosts.change({ add })).toEqual(MEMBER_IDS);
     await survivor.kill();
     await progress();
-    await machines.start("n3", ...MEMBER_IDS);
+    await hosts.start("n3", ...MEMBER_IDS);
   });
 });

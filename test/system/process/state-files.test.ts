@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
 import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
-import { Machines } from "./machines.ts";
+import { Hosts } from "./hosts.ts";
 
 const FIRST = ["n1", "n2", "n3"] as const;
 const KEYS = Array.from({ length: 75 }, (_, n) => `large/${100 + n}`);
@@ -16,28 +16,28 @@ const KEYS = Array.from({ length: 75 }, (_, n) => `large/${100 + n}`);
 async function largeCluster(
   ids: readonly string[],
   killable: readonly string[] = [],
-): Promise<Machines> {
+): Promise<Hosts> {
   const snapshot = { keepEntries: 20 };
-  const machines = await Machines.cluster(ids, { killable, snapshot });
+  const hosts = await Hosts.cluster(ids, { killable, snapshot });
   const client = connect({
-    endpoints: ids.map((id) => machines.address(id)),
+    endpoints: ids.map((id) => hosts.address(id)),
     timeoutMs: LONG_TIMEOUT_MS,
   });
   for (const key of KEYS) await client.put(key, randomBytes(160_000));
   await client.close();
-  await machines.transferLeadership("n1");
-  return machines;
+  await hosts.transferLeadership("n1");
+  return hosts;
 }
 
-function namesIn(machines: Machines, id: string, pattern: RegExp): readonly string[] {
-  return readdirSync(join(machines.folder(id), "state")).filter((name) => pattern.test(name));
+function namesIn(hosts: Hosts, id: string, pattern: RegExp): readonly string[] {
+  return readdirSync(join(hosts.folder(id), "state")).filter((name) => pattern.test(name));
 }
 
 /** Resolves when a file or a folder with this name appears in the state of a member, or vanishes. */
-function untilChange(machines: Machines, id: string, pattern: RegExp): Promise<void> {
+function untilChange(hosts: Hosts, id: string, pattern: RegExp): Promise<void> {
   return new Promise((resolve) => {
     const watcher = watch(
-      join(machines.folder(id), "state"),
+      join(hosts.folder(id), "state"),
       (_, name) => pattern.test(name ?? "") && resolve(),
     );
     onTestFinished(() => watcher.close());
@@ -45,11 +45,11 @@ function untilChange(machines: Machines, id: string, pattern: RegExp): Promise<v
 }
 
 /** Flips a bit in the checksum of the filter of n1's oldest table file, which neither a snapshot nor a `get` notices. */
-async function damageFilters(machines: Machines): Promise<void> {
-  for (const name of namesIn(machines, "n1", /\.ldb$/)
+async function damageFilters(hosts: Hosts): Promise<void> {
+  for (const name of namesIn(hosts, "n1", /\.ldb$/)
     .toSorted()
     .slice(0, 1)) {
-    const file = await open(join(machines.folder("n1"), "state", name), "r+");
+    const file = await open(join(hosts.folder("n1"), "state", name), "r+");
     const bytes = await file.readFile();
     const at = bytes.lastIndexOf("filter.leveldb") - 4;
     if (at > 0) await file.write(Buffer.of((bytes[at] ?? 0) ^ 1), 0, 1, at);
@@ -57,49 +57,49 @@ async function damageFilters(machines: Machines): Promise<void> {
   }
 }
 
-async function expectEqualStates(machines: Machines, count: number): Promise<void> {
+async function expectEqualStates(hosts: Hosts, count: number): Promise<void> {
   const members = Array.from({ length: count }, () => ({ result: "equal" }));
   await vi.waitFor(async () => {
-    expect(await machines.onLeader((leader) => leader.call("verify"))).toMatchObject({ members });
+    expect(await hosts.onLeader((leader) => leader.call("verify"))).toMatchObject({ members });
   }, LONG_TIMEOUT_MS);
-  for (const id of await machines.memberIds())
-    expect(namesIn(machines, id, /^(received|moving)/)).toEqual([]);
+  for (const id of await hosts.memberIds())
+    expect(namesIn(hosts, id, /^(received|moving)/)).toEqual([]);
 }
 
 test.each([[FIRST], [["n1", "n2"]]])(
   "the leader of %j hands over if a filter is damaged, keeps running, and gets another state @slow",
   async (ids) => {
-    const machines = await largeCluster(ids);
-    await damageFilters(machines);
-    const added = await machines.join("n4", "n2");
-    const moved = untilChange(machines, "n4", /^moving/);
+    const hosts = await largeCluster(ids);
+    await damageFilters(hosts);
+    const added = await hosts.join("n4", "n2");
+    const moved = untilChange(hosts, "n4", /^moving/);
 
-    await machines.change({ add: machines.addressesOf("n4") });
+    await hosts.change({ add: hosts.addressesOf("n4") });
 
     await moved;
     await added.logs(/cannot use the files of n1: .*is damaged/);
-    await machines.member("n1").logs(/has replaced its state/);
-    expect((await machines.leader()).id).not.toBe("n1");
-    await expectEqualStates(machines, ids.length + 1);
+    await hosts.member("n1").logs(/has replaced its state/);
+    expect((await hosts.leader()).id).not.toBe("n1");
+    await expectEqualStates(hosts, ids.length + 1);
     // Its files are intact now.
-    await machines.transferLeadership("n1");
-    await machines.join("n5", "n2");
-    const movedAgain = untilChange(machines, "n5", /^moving/);
-    await machines.change({ add: machines.addressesOf("n5") });
+    await hosts.transferLeadership("n1");
+    await hosts.join("n5", "n2");
+    const movedAgain = untilChange(hosts, "n5", /^moving/);
+    await hosts.change({ add: hosts.addressesOf("n5") });
     await movedAgain;
-    expect((await machines.leader()).id).toBe("n1");
+    expect((await hosts.leader()).id).toBe("n1");
   },
 );
 
 test("the only voter keeps running with a damaged filter, sends its records, and heals from the new member @slow", async () => {
-  const machines = await largeCluster(["n1"]);
-  await damageFilters(machines);
-  await machines.join("n2", "n1");
+  const hosts = await largeCluster(["n1"]);
+  await damageFilters(hosts);
+  await hosts.join("n2", "n1");
 
-  expect(await machines.change({ add: machines.addressesOf("n2") })).toEqual(["n1", "n2"]);
+  expect(await hosts.change({ add: hosts.addressesOf("n2") })).toEqual(["n1", "n2"]);
 
-  await machines.member("n1").logs(/has replaced its state/);
-  await expectEqualStates(machines, 2);
+  await hosts.member("n1").logs(/has replaced its state/);
+  await expectEqualStates(hosts, 2);
 });
 
 test.each([
@@ -110,19 +110,19 @@ test.each([
 ])(
   "no write is lost and no litter stays if %s is killed at %s @nightly",
   async (_, __, victim, sign) => {
-    const machines = await largeCluster(FIRST, [victim]);
+    const hosts = await largeCluster(FIRST, [victim]);
 
-    await machines.underLoad(FIRST, async () => {
-      await machines.join("n4", "n2");
-      const isTime = untilChange(machines, "n4", sign);
-      const changed = machines.change({ add: machines.addressesOf("n4") });
+    await hosts.underLoad(FIRST, async () => {
+      await hosts.join("n4", "n2");
+      const isTime = untilChange(hosts, "n4", sign);
+      const changed = hosts.change({ add: hosts.addressesOf("n4") });
       await isTime;
-      await machines.member(victim).kill();
-      await (victim === "n1" ? machines.start("n1", ...FIRST) : machines.join("n4", "n2"));
+      await hosts.member(victim).kill();
+      await (victim === "n1" ? hosts.start("n1", ...FIRST) : hosts.join("n4", "n2"));
       expect(await changed).toContain("n4");
-      await expectEqualStates(machines, 4);
+      await expectEqualStates(hosts, 4);
       // The check of the writes knows only the keys of the load.
-      const client = connect({ endpoints: [machines.address("n2")], timeoutMs: LONG_TIMEOUT_MS });
+      const client = connect({ endpoints: [hosts.address("n2")], timeoutMs: LONG_TIMEOUT_MS });
       await Promise.all(KEYS.map((key) => client.delete(key)));
       await client.close();
     });

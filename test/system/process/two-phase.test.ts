@@ -10,7 +10,7 @@ import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts
 import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { FakeSource, Gate, refuse } from "../../store/support/fake-source.ts";
 import { loggerFor, order } from "../../store/two-phase/shop.ts";
-import { comeBack, Machines } from "./machines.ts";
+import { comeBack, Hosts } from "./hosts.ts";
 import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
 
 const LONG_TIMEOUT = { timeout: LONG_TIMEOUT_MS, interval: 20 };
@@ -20,9 +20,9 @@ async function succeed(...args: readonly string[]): Promise<void> {
 }
 
 /** Each way saves the state in a path, and returns a function that turns it into the data of a new cluster. */
-const WAYS: Record<string, (machines: Machines, path: string) => Promise<() => Promise<void>>> = {
-  async restore(machines, path) {
-    const address = machines.address("n1");
+const WAYS: Record<string, (hosts: Hosts, path: string) => Promise<() => Promise<void>>> = {
+  async restore(hosts, path) {
+    const address = hosts.address("n1");
     await succeed("backup", path, "--endpoints", address);
     return () =>
       succeed(
@@ -34,23 +34,23 @@ const WAYS: Record<string, (machines: Machines, path: string) => Promise<() => P
         "--address",
         address,
         "--data",
-        machines.folder("n1"),
+        hosts.folder("n1"),
       );
   },
-  async "a rescue from a copy"(machines, path) {
-    const folder = machines.folder("n1");
-    await machines.member("n1").frozen(() => cpSync(folder, path, { recursive: true }));
-    return async () => void (await comeBack(machines, "n1", "--data", path, "--copies"));
+  async "a rescue from a copy"(hosts, path) {
+    const folder = hosts.folder("n1");
+    await hosts.member("n1").frozen(() => cpSync(folder, path, { recursive: true }));
+    return async () => void (await comeBack(hosts, "n1", "--data", path, "--copies"));
   },
 };
 
 test.each(Object.entries(WAYS))(
   "two-phase rules 2 and 9: after %s, recovery finishes the decisions that are left, and only reports other changes",
   async (_, save) => {
-    const machines = await Machines.cluster(["n1"], { killable: ["n1"] });
+    const hosts = await Hosts.cluster(["n1"], { killable: ["n1"] });
     const warnings: string[] = [];
     const logger = loggerFor(warnings);
-    const client = connect({ endpoints: [machines.address("n1")], timeoutMs: 100_000, logger });
+    const client = connect({ endpoints: [hosts.address("n1")], timeoutMs: 100_000, logger });
     onTestFinished(() => client.close());
     const [a, b, gate] = [new FakeSource(), new FakeSource(), new Gate()];
     const orders = twoPhase(client, "orders", { a, b });
@@ -58,12 +58,12 @@ test.each(Object.entries(WAYS))(
     await orders.run(order);
     const undecided = orders.run((tx) => order(tx).then(gate.wait));
     await expect.poll(() => gate.isReached, LONG_TIMEOUT).toBe(true);
-    const restore = await save(machines, join(await temporaryFolder(), "saved"));
+    const restore = await save(hosts, join(await temporaryFolder(), "saved"));
     const lost = await orders.run(order);
-    await machines.member("n1").kill();
-    rmSync(machines.folder("n1"), { recursive: true });
+    await hosts.member("n1").kill();
+    rmSync(hosts.folder("n1"), { recursive: true });
     await restore();
-    await machines.start("n1", "n1");
+    await hosts.start("n1", "n1");
     await client.get("orders");
 
     gate.open();
@@ -80,20 +80,20 @@ test.each(Object.entries(WAYS))(
 );
 
 test("two-phase rule 9: after a rescue, a decision that may never have been committed is only finished if no source has aborted it", async () => {
-  const machines = await Machines.cluster(["n1"], { killable: ["n1"] });
+  const hosts = await Hosts.cluster(["n1"], { killable: ["n1"] });
   const warnings: string[] = [];
-  const endpoints = [machines.address("n1")];
+  const endpoints = [hosts.address("n1")];
   await using client = connect({ endpoints, timeoutMs: 100_000, logger: loggerFor(warnings) });
   const [a, b] = [new FakeSource(), new FakeSource()];
   const orders = twoPhase(client, "orders", { a, b });
   a.before.commit = b.before.commit = refuse;
   await orders.run(order);
   const { id } = await orders.run(order);
-  await machines.member("n1").kill();
+  await hosts.member("n1").kill();
   // Other members would have done this if only n1 had stored the decision.
   await a.abort(id);
-  await comeBack(machines, "n1", "--data", machines.folder("n1"), "--copies");
-  await machines.start("n1", "n1");
+  await comeBack(hosts, "n1", "--data", hosts.folder("n1"), "--copies");
+  await hosts.start("n1", "n1");
   await client.get("orders");
   [a.before, b.before] = [{}, {}];
 
@@ -109,21 +109,21 @@ test("two-phase rule 9: after a rescue, a decision that may never have been comm
 });
 
 test("two-phase rule 9: after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
-  const machines = await Machines.cluster(["n1", "n2", "n3"]);
+  const hosts = await Hosts.cluster(["n1", "n2", "n3"]);
   const [a, b] = [new FakeSource(), new FakeSource()];
-  await machines.member("n3").until(({ lastApplied }) => lastApplied > 0);
-  await machines.member("n3").end();
-  const endpoints = [machines.address("n1"), machines.address("n2")];
+  await hosts.member("n3").until(({ lastApplied }) => lastApplied > 0);
+  await hosts.member("n3").end();
+  const endpoints = [hosts.address("n1"), hosts.address("n2")];
   await using old = connect({ endpoints, timeoutMs: LONG_TIMEOUT_MS });
   b.before.commit = refuse;
   const { id } = await twoPhase(old, "orders", { a, b }).run(order);
-  await Promise.all(["n1", "n2"].map((name) => machines.member(name).end()));
-  await comeBack(machines, "n3", "--data", machines.folder("n3"), "--lost", "n1,n2");
-  await machines.start("n3", "n1", "n2", "n3");
+  await Promise.all(["n1", "n2"].map((name) => hosts.member(name).end()));
+  await comeBack(hosts, "n3", "--data", hosts.folder("n3"), "--lost", "n1,n2");
+  await hosts.start("n3", "n1", "n2", "n3");
   const warnings: string[] = [];
   const logger = loggerFor(warnings);
   await using client = connect({
-    endpoints: [machines.address("n3")],
+    endpoints: [hosts.address("n3")],
     timeoutMs: LONG_TIMEOUT_MS,
     logger,
   });

@@ -141,7 +141,7 @@ test("LevelDB stays loaded after the thread of a member has ended", async () => 
 
 test("a member with peers on other hosts logs once that Windows is for development", async () => {
   const port = await freePorts();
-  // In this form, the addresses count as those of other hosts, although no packet leaves the machine.
+  // In this form, the addresses count as those of other hosts, although no packet leaves this one.
   const peers = peersFrom(port).replaceAll(/(?<=n[23]=)127.0.0.1/g, "[::ffff:127.0.0.1]");
   const member = quorate(`node --id n1 --peers ${peers} --data remote`);
 

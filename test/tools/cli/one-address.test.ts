@@ -51,7 +51,7 @@ test("the command line and a client work through a balancer that leads only to f
   const run = (...args: string[]) => quorate(...args, "--endpoints", balancer.address);
 
   expect(await run("kv", "put", "k", "v")).toMatchObject({ code: 0 });
-  // On a busy machine, another member may lead by now.
+  // On a busy host, another member may lead by now.
   expect((await run("members")).stdout).toMatch(/:\d+ +leader/);
   expect(await run("backup", join(folder, "backup"))).toMatchObject({ code: 0 });
 

@@ -40,7 +40,7 @@ async function outputOf(...args: readonly string[]): Promise<string> {
   return ended.stdout;
 }
 
-describe("the documented commands for machines", () => {
+describe("the documented commands for hosts", () => {
   const [start = ""] = commandsIn(operations, "quorate node");
 
   test("the systemd unit and the container start a member with the documented command", () => {
@@ -70,7 +70,7 @@ describe("the documented commands for machines", () => {
     async () => {
       const folder = await temporaryFolder();
       const basePort = await freeBasePort(12);
-      /** Replaces addresses and folders by those of this machine. Each member has a folder of its own. */
+      /** Replaces addresses and folders by those of this host. Each member has a folder of its own. */
       const local = (text: string, id = "n1"): string[] =>
         text
           .replaceAll(/10\.0\.0\.(\d+):7000/g, (_, host) => `127.0.0.1:${basePort + Number(host)}`)
@@ -80,7 +80,7 @@ describe("the documented commands for machines", () => {
           .split(" ")
           .slice(1);
       const running = new Map<string, Member>();
-      /** Runs the documented command to start a member. `peers` are numbers of members, which also are those of their machines. */
+      /** Runs the documented command to start a member. `peers` are numbers of members, which also are those of their hosts. */
       const launch = async (id: string, peers: string, hosts = peers): Promise<void> => {
         const list = peers.split("").map((peer, at) => `n${peer}=10.0.0.${hosts[at]}:7000`);
         const command = start.replace("--id n1", `--id ${id}`).replace(/n1=\S+/, list.join(","));
@@ -130,9 +130,7 @@ describe("the documented commands for machines", () => {
         expect(await running.get(id)?.ended).toMatchObject({ code: 4 });
       wipe("n4");
       await launch("n4", "124");
-      expect(await execute(documented("replace a machine"))).toContain(
-        "The members are n1, n2, n4.",
-      );
+      expect(await execute(documented("replace a host"))).toContain("The members are n1, n2, n4.");
       await stop("n2");
       wipe("n2");
       await launch("n2", "124");
@@ -168,7 +166,7 @@ describe("the documented commands for machines", () => {
   );
 });
 
-/** Does with members in this process what Kubernetes does with pods. Instead of a name, each pod has two ports of this machine. */
+/** Does with members in this process what Kubernetes does with pods. Instead of a name, each pod has two ports of this host. */
 class Pods {
   readonly #folder: string;
   readonly #basePort: number;
@@ -283,7 +281,7 @@ class Pods {
     this.#running.delete(name);
   }
 
-  /** Replaces addresses and paths in the pod `name` by those of this machine. */
+  /** Replaces addresses and paths in the pod `name` by those of this host. */
   #local(text: string, name = "quorate-0"): string {
     const address = (at: number): string => `127.0.0.1:${this.#basePort + at}`;
     return text

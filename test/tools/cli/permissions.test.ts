@@ -1,4 +1,4 @@
-/** Tests that other users of the machine cannot read what the library and the command line write. */
+/** Tests that other users of the host cannot read what the library and the command line write. */
 // @module-tag slow
 
 import { readdir, stat } from "node:fs/promises";

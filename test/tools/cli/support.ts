@@ -28,7 +28,7 @@ export const PROGRAM: string = fileURLToPath(
 );
 if (!existsSync(PROGRAM)) throw new Error(`${PROGRAM} does not exist: run "npm run build" first`);
 
-/** Maximum time to wait for an output. Other tests can keep the machine busy. */
+/** Maximum time to wait for an output. Other tests can keep the host busy. */
 export const LONG_TIMEOUT_MS = 60_000;
 
 /** Options of members that replace a dead leader quickly. */
@@ -194,7 +194,7 @@ export async function quorate(...args: readonly string[]): Promise<Ended> {
   const output = { stdout: "", stderr: "" };
   const spies = (["stdout", "stderr"] as const).map((name) =>
     vi.spyOn(process[name], "write").mockImplementation((text) => {
-      // Signs of life depend on the speed of the machine.
+      // Signs of life depend on the speed of the host.
       if (name === "stdout" || !String(text).startsWith("... ")) output[name] += String(text);
       return true;
     }),

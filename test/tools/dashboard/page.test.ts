@@ -118,7 +118,7 @@ test("the page shows the members of any state machine, and leaves out what only 
   await using n1 = await RaftNode.start(optionsOf("n1"));
   await using n2 = await RaftNode.start({ ...optionsOf("n2"), onClient: undefined });
   await n2.ready();
-  // A leader abandons a transfer after an election timeout, and a busy machine can need longer.
+  // A leader abandons a transfer after an election timeout, and a busy host can need longer.
   await expect
     .poll(async () => {
       if (n1.status().role === "leader") await n1.transferLeadership("n2");
@@ -197,7 +197,7 @@ function ask(url: string, options: RequestOptions = {}, body = ""): Promise<Inco
   });
 }
 
-test("the page answers only requests of this machine with the token, the right host and no foreign origin", async () => {
+test("the page answers only local requests with the token, the right Host header and no foreign origin", async () => {
   const program = new Program("dashboard", "--endpoints", "127.0.0.1:1");
   const link = await linkOf(program);
   const { host, port, origin } = new URL(link);
@@ -219,7 +219,7 @@ test("the page answers only requests of this machine with the token, the right h
     { origin: `http://127.0.0.1:${Number(port) + 1}` },
   ])
     expect((await ask(`${link}?ask=state`, { headers })).statusCode).toBe(403);
-  // All addresses that begin with 127 belong to this machine, so a server that listens everywhere would answer.
+  // All addresses that begin with 127 belong to this host, so a server that listens everywhere would answer.
   await expect(ask(link.replace(host, `127.0.0.2:${port}`))).rejects.toThrow("ECONNREFUSED");
 
   const change = JSON.stringify({ key: "k", json: "1" });

@@ -1,4 +1,4 @@
-/** Tests that other programs on the machine cannot use up the connections of the page. */
+/** Tests that other programs on the host cannot use up the connections of the page. */
 // @module-tag slow
 
 import { once } from "node:events";

@@ -45,7 +45,7 @@ export interface ClientWorld extends Pick<
   readonly attempts?: Attempts;
 }
 
-/** Like `Client.connect`, with these limits. The name and the process of this machine must not influence the run. */
+/** Like `Client.connect`, with these limits. The name and the process of this host must not influence the run. */
 export function clientOf(
   calls: Calls,
   bounds: StoreBounds,
@@ -126,7 +126,7 @@ export function linkToLeader(
 }
 
 /**
- * Returns the handles of a client. The renewals of its lease, and the answers, take up to `maxDelayMs`. The name and process of this machine
+ * Returns the handles of a client. The renewals of its lease, and the answers, take up to `maxDelayMs`. The name and process of this host
  * must not influence the run.
  */
 function handlesOf(

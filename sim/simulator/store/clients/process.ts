@@ -134,7 +134,7 @@ export async function isNotAborted(clock: Clock, signal: AbortSignal): Promise<b
   return !signal.aborted;
 }
 
-/** Removes the frames from the errors of a handler. A job keeps them, and they differ between machines and versions of Node. */
+/** Removes the frames from the errors of a handler. A job keeps them, and they differ between hosts and versions of Node. */
 export function withoutFrames<Data, Signals>(
   handler: JobHandler<Data, unknown, Signals>,
 ): typeof handler {

@@ -138,7 +138,7 @@ export class Lab {
     await this.until(() => node.state.readLease.until > incarnation.clock.now());
   }
 
-  /** Stops a process without closing its connections, as if its machine had lost power. */
+  /** Stops a process without closing its connections, as if its host had lost power. */
   freeze(process: SimProcess): void {
     process.pauseUntil(Number.MAX_SAFE_INTEGER);
   }

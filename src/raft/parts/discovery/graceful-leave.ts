@@ -14,7 +14,7 @@ import type { LeavingAdvice } from "../../interfaces/transport.ts";
 import { ABSENT_AFTER, DEAD_AFTER } from "./voter-plan.ts";
 import type { PartSettings } from "../part.ts";
 
-/** Time for which the last instances wait for new ones that are silent, or if the data ends with them. A new machine can take two minutes. */
+/** Time for which the last instances wait for new ones that are silent, or if the data ends with them. A new host can take two minutes. */
 const LAST_COPIES_WAIT = 360;
 
 /** A usual hand-over ends within this time, and logs nothing. */

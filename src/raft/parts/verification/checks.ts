@@ -38,7 +38,7 @@ const SOON_MS = 600_000;
 /**
  * The state of a definition is also compared after commands, if that holds them for at most `heldMs`. Until that was measured, the size of the
  * snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`. A state of at most
- * `values` is slow only while the machine is busy or the process is new, so its checks go on, with pauses of at most `SMALL_PAUSE_MS`.
+ * `values` is slow only while the host is busy or the process is new, so its checks go on, with pauses of at most `SMALL_PAUSE_MS`.
  */
 const CHEAP = { heldMs: 200, values: 200_000, snapshotBytes: 8_000_000, rest: 35, pauseMs: 5000 };
 const SMALL_PAUSE_MS = 10_000;

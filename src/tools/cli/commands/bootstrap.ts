@@ -51,7 +51,7 @@ export function bootstrap(command: Command): void {
   const choice = "run or pause the jobs and schedules of the backup; required if it has any";
   asClient(command, `, and ${BOOTSTRAP_TIMEOUT_MS} for this command`)
     .description(
-      `Bootstraps a cluster. Run it once in the life of the cluster, on one machine, and never in a deployment script: after a loss of
+      `Bootstraps a cluster. Run it once in the life of the cluster, on one host, and never in a deployment script: after a loss of
 all instances, it would silently start an empty cluster.
 
 With --backup, the cluster begins with the state of a backup, and fencing tokens keep rising. Stop all members of the old cluster
@@ -102,7 +102,7 @@ function withChecked(
       );
     if (Date.now() < createdAt)
       printError(
-        "The clock of this machine is wrong, or was wrong when the backup was made. If it is behind, and you have restored the backup before, correct it and bootstrap the cluster again. Otherwise, fencing tokens can be lower than before.",
+        "The clock of this host is wrong, or was wrong when the backup was made. If it is behind, and you have restored the backup before, correct it and bootstrap the cluster again. Otherwise, fencing tokens can be lower than before.",
       );
     // Another state machine has nothing to resume.
     const given = content === undefined && choice === "run" ? undefined : choice;

@@ -10,7 +10,7 @@ export function dashboard(command: Command): void {
   connecting(command)
     .description(
       `Prints a link to a page that shows a running cluster: its members and their last minutes, its queues, schedules
-and tables. Only this machine can open the page, and only with this link. Ctrl-C ends it.`,
+and tables. Only this host can open the page, and only with this link. Ctrl-C ends it.`,
     )
     .option("--allow-changes", "allow the page to change keys, queues and jobs")
     .addOption(
@@ -28,7 +28,7 @@ and tables. Only this machine can open the page, and only with this link. Ctrl-C
 /** Serves the page until a signal arrives. */
 async function serve(page: Dashboard): Promise<void> {
   const stop = abortOn("SIGINT", "SIGTERM", "SIGHUP");
-  print(`Open this link on this machine. It contains a secret token:\n\n  ${page.url}\n`);
+  print(`Open this link on this host. It contains a secret token:\n\n  ${page.url}\n`);
   if (!stop.aborted) await once(stop, "abort");
   await page.close();
 }

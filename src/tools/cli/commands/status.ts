@@ -183,7 +183,7 @@ async function askAll(settings: ClientSettings): Promise<readonly Report[]> {
 }
 
 /**
- * Asks a member for its status, both at its own address and through all endpoints. From this machine, the address may be unreachable or
+ * Asks a member for its status, both at its own address and through all endpoints. From this host, the address may be unreachable or
  * lead to another process. So an answer from the wrong member or cluster is used only if there is no other answer.
  */
 export async function askMember(

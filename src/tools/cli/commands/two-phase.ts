@@ -11,7 +11,7 @@ export function twoPhase(command: Command): void {
   asClient(command)
     .description(
       `Lists the transactions of two-phase commit that are decided, but not yet committed in all of their sources. The oldest
-comes first. Its age is the time since the decision, by the clocks of its coordinator and of this machine.
+comes first. Its age is the time since the decision, by the clocks of its coordinator and of this host.
 
 A transaction is normally listed for milliseconds. If one stays, its rows are locked in the sources that it waits for: start
 these databases, and a process that calls recover() with them. The log of that process says what fails. Do not roll back

@@ -110,7 +110,7 @@ async function heal(client: RaftClient, id: string, flags: RepairFlags): Promise
   const repaired = await replaceState(id, from, flags);
   if (!flags.json)
     print(
-      `${id} has the state at index ${repaired.index}.${repaired.kept === undefined ? "" : ` Its former state is in ${repaired.kept} on its machine.`}\n`,
+      `${id} has the state at index ${repaired.index}.${repaired.kept === undefined ? "" : ` Its former state is in ${repaired.kept} on its host.`}\n`,
     );
   const after = await compare(client, flags);
   const isHealed = after.members.some((member) => member.id === id && member.result === "equal");

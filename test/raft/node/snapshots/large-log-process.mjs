@@ -64,7 +64,7 @@ function start(id) {
     stateMachine: machine,
     storage: fileStorage(join(folder, id)),
     transport: network.transport(`${id}:1`),
-    // On a busy machine a write can take seconds, and a leader whose disk hangs for this long steps down.
+    // On a busy host a write can take seconds, and a leader whose disk hangs for this long steps down.
     electionTimeoutMs: 6000,
     heartbeatIntervalMs: 200,
     // The three members share the memory that is meant for one.

@@ -796,7 +796,7 @@ describe("rule 132: leaving", () => {
     expect(await roles()).toBe("abd+");
   });
 
-  test("voters that leave together outlast some seconds without a leader, as on a machine that is busy with their successors", async () => {
+  test("voters that leave together outlast some seconds without a leader, as on a host that is busy with their successors", async () => {
     await bootstrapped("abc");
     await cluster.clock.advance(10_000);
     await start("def");

@@ -438,7 +438,7 @@ test("the metrics and the page get the result", async () => {
   });
 });
 
-test("jsonState takes part, and shows the field into which a command has written the time of its machine", async () => {
+test("jsonState takes part, and shows the field into which a command has written the time of its host", async () => {
   const skews = new Map([
     ["n1", 0],
     ["n2", 1],

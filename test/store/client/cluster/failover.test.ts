@@ -56,7 +56,7 @@ test("store rule 96: a write succeeds within 100 ms of each kill of the leader, 
   await world.stop();
 });
 
-test("store rule 99: a write succeeds within 1.2 s after the machine of the leader has died silently", async () => {
+test("store rule 99: a write succeeds within 1.2 s after the host of the leader has died silently", async () => {
   const world = await World.start();
   const { cluster } = world;
   const { clock } = cluster;

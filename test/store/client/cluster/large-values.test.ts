@@ -27,7 +27,7 @@ test("64 values of 1 MiB are written, replaced and read concurrently @nightly", 
     endpoints: [transport.address ?? ""],
     link: new TcpClientLink(),
     timeoutMs: 60_000,
-    // On a busy machine the first answer can take seconds. The client would then write all values again, and the cluster does
+    // On a busy host the first answer can take seconds. The client would then write all values again, and the cluster does
     // not keep that many large results for a second answer.
     attemptTimeoutMs: 60_000,
   });

@@ -5,7 +5,7 @@ import { RaftError, rejection } from "../../../../src/raft/errors.ts";
 import { failure, outcome, setUp, setUpBehindForwarding } from "../../support/client.ts";
 import type { FakeCluster } from "../../support/fake-cluster.ts";
 
-/** Replaces one machine by another. The old one is gone afterwards. */
+/** Replaces one host by another. The old one is gone afterwards. */
 function replace(cluster: FakeCluster, old: string, next: string): void {
   cluster.setMembers(...cluster.members.filter((member) => member !== old), next);
   if (cluster.leader === old) cluster.leader = next;
@@ -17,7 +17,7 @@ function stop(cluster: FakeCluster, node: string): void {
 }
 
 describe("members that change", () => {
-  test("rule 94: a client keeps working when all machines are replaced one by one", async () => {
+  test("rule 94: a client keeps working when all hosts are replaced one by one", async () => {
     const { clock, cluster, client } = setUp();
     for (const [old, next] of [
       ["n1", "n4"],

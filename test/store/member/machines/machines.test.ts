@@ -77,7 +77,7 @@ async function start(
   store: (id: string) => StoreOptions = () => ({ machines: [shop] }),
 ): Promise<Client> {
   runs = 0;
-  // A busy machine would exceed the default limit, and an interrupted command runs again.
+  // A busy host would exceed the default limit, and an interrupted command runs again.
   world = await World.start({}, (id) => ({ commandTimeoutMs: 60_000, ...store(id) }));
   const client = world.client("n1");
   await done(client.put("session", "open"));

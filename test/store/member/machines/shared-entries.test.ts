@@ -49,7 +49,7 @@ let world: World;
 afterEach(async () => void (await world.stop()));
 
 async function start(options: Parameters<typeof World.start>[0] = {}): Promise<Client> {
-  // A busy machine would exceed the default limit, and an interrupted command runs again.
+  // A busy host would exceed the default limit, and an interrupted command runs again.
   world = await World.start(options, () => ({ machines: [shop], commandTimeoutMs: 60_000 }));
   const client = world.client("n1");
   await done(client.waitForRelease());

@@ -24,7 +24,7 @@ const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 const TTL_MS = 3000;
 /** Long enough to lose a lease. */
 const PAUSE_MS = TTL_MS + 1000;
-/** Maximum duration of each step, also on a busy machine. */
+/** Maximum duration of each step, also on a busy host. */
 const LONG_TIMEOUT_MS = 60_000;
 /** Duration of a job, and the time between two new ones. So workers are often interrupted in a job, but keep up. */
 const JOB_MS = 100;

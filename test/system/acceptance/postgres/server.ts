@@ -16,7 +16,7 @@ type Settings = Readonly<Record<string, string | number>>;
 
 const LAUNCH_ATTEMPTS = 100;
 
-/** The tests kill processes and not the machine, so nothing is lost without `fsync`. */
+/** The tests kill processes and not the host, so nothing is lost without `fsync`. */
 const DEFAULTS: Settings = {
   listen_addresses: "",
   max_prepared_transactions: 100,

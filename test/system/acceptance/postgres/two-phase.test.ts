@@ -30,7 +30,7 @@ import { seed } from "../../../support/seed.ts";
 const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 
 const PROGRAM = fileURLToPath(new URL("coordinator.mjs", import.meta.url));
-/** Maximum duration of each wait, also on a busy machine. */
+/** Maximum duration of each wait, also on a busy host. */
 const LONG_TIMEOUT_MS = 60_000;
 const ACCOUNTS = Array.from({ length: 100 }, (_, id) => id);
 

@@ -57,7 +57,7 @@ test("a member stops at the shutdown message of pm2", async () => {
 });
 
 test.each(["--listen", "--health"])(
-  "a member whose machine does not have the address in %s yet ends with exit code 1, so that a supervisor restarts it",
+  "a member whose host does not have the address in %s yet ends with exit code 1, so that a supervisor restarts it",
   async (option) => {
     const [alone = []] = clusterArguments(await temporaryFolder(), await freePorts(), ["n1"]);
     const member = startMember(...alone, "--insecure", option, "192.0.2.1:7000");

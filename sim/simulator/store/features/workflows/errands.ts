@@ -41,7 +41,7 @@ async function errand({ clock, rng, record }: Process, end: string, flow: Flow):
   }
   const text = `the errand ends after ${result}`;
   if (end === "fail") flow.fail(text);
-  // A job keeps the frames of its error, which differ between machines.
+  // A job keeps the frames of its error, which differ between hosts.
   if (end === "throw") throw Object.assign(new Error(text), { stack: text });
   return result;
 }

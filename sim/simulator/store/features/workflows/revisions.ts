@@ -124,7 +124,7 @@ function runPlain({ record, ending }: Process, { id, attempt }: Job): void {
     return `runs attempt ${attempt} of ${id}, which is ${job?.state} with ${job?.attempt} attempts`;
   };
   record(says(`runs ${id}`, inModel("parked-job-keeps-attempts", problemIn)));
-  // A job keeps the frames of its error, which differ between machines.
+  // A job keeps the frames of its error, which differ between hosts.
   if (!ending.aborted)
     throw Object.assign(rejection("RAFT_OTHER_RELEASE", EARLY), { stack: EARLY });
 }

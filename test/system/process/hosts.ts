@@ -11,7 +11,7 @@ import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/suppo
 import { Member, type MemberSettings } from "./member.ts";
 import { Workload } from "./workload.ts";
 
-/** Long enough to tell an election from a busy machine. */
+/** Long enough to tell an election from a busy host. */
 export const ELECTION_TIMEOUT_MS = 1000;
 
 /** Number of writes that clients make between two changes. */
@@ -23,14 +23,14 @@ const REST_MS = 60;
 /** Maximum number of members in a test. */
 const PORTS = 6;
 
-export interface MachinesOptions {
+export interface HostsOptions {
   /** Ids of the members that run in their own processes, so that a test can kill them. */
   readonly killable?: readonly string[];
   readonly snapshot?: MemberSettings["snapshot"];
 }
 
-/** Members on free ports of this machine. Member n1 has the first port, and so on. */
-export class Machines {
+/** Members on free ports of this host. Member n1 has the first port, and so on. */
+export class Hosts {
   /** The last start of each member. It may have ended. */
   readonly #members = new Map<string, Member>();
   readonly #disks = new Map<string, string>();
@@ -42,11 +42,7 @@ export class Machines {
   /** The last clients. */
   #load: Workload | undefined;
 
-  private constructor(
-    folder: string,
-    basePort: number,
-    { killable = [], snapshot }: MachinesOptions,
-  ) {
+  private constructor(folder: string, basePort: number, { killable = [], snapshot }: HostsOptions) {
     this.#killable = killable;
     this.#snapshot = snapshot;
     this.#folder = folder;
@@ -54,14 +50,14 @@ export class Machines {
   }
 
   /** Starts a new cluster and waits for its leader. */
-  static async cluster(ids: readonly string[], options: MachinesOptions = {}): Promise<Machines> {
-    const machines = new Machines(await temporaryFolder(), await freeBasePort(PORTS), options);
+  static async cluster(ids: readonly string[], options: HostsOptions = {}): Promise<Hosts> {
+    const hosts = new Hosts(await temporaryFolder(), await freeBasePort(PORTS), options);
     onTestFinished(async () => {
-      await Promise.all([...machines.#members.values()].map((member) => member.end()));
+      await Promise.all([...hosts.#members.values()].map((member) => member.end()));
     });
-    await Promise.all(ids.map((id) => machines.start(id, ...ids)));
-    await machines.leader();
-    return machines;
+    await Promise.all(ids.map((id) => hosts.start(id, ...ids)));
+    await hosts.leader();
+    return hosts;
   }
 
   /** Returns the last start of a member. */
@@ -214,15 +210,15 @@ export class Machines {
 
 /** Saves stopped members with these options of `quorate backup`, and bootstraps a cluster on a new disk of `id`. Returns the first output. */
 export async function comeBack(
-  machines: Machines,
+  hosts: Hosts,
   id: string,
   ...options: readonly string[]
 ): Promise<string> {
   const file = join(await temporaryFolder(), "backup");
   const saved = await quorate("backup", file, ...options);
   expect(saved).toMatchObject({ code: 0, stderr: "" });
-  machines.insertDisk(id, "bootstrapped");
-  const member = ["--id", id, "--address", machines.address(id), "--data", machines.folder(id)];
+  hosts.insertDisk(id, "bootstrapped");
+  const member = ["--id", id, "--address", hosts.address(id), "--data", hosts.folder(id)];
   expect(await quorate("bootstrap", "--backup", file, ...member)).toMatchObject({ code: 0 });
   return saved.stdout;
 }
