@@ -163,14 +163,14 @@ The main sections, as in --only writes,jobs:
   latency                 the time of a write under a steady load
   failover                the pause after the leader is killed
   library                 Raft alone, with replicate
-  commands                commands of a machine
+  commands                commands of a module
   jobs, workflows         background work per second
   overload                successful writes when there are too many
 
 Options:
   --only SECTION[,..]     only these sections
   --all                   all sections, with more loads and longer measurements; takes about an hour
-  --machine FILE          measure your own code: a module that exports machine and workload, and optionally storage and transport
+  --machine FILE          measure your own code: a file that exports machine and workload, and optionally storage and transport
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
   --rtt MS                add a round trip of 1 to ${MAX_RTT_MS} ms between the members, as in zones (2) or regions (70)
   --endpoints LIST        put a running cluster under full load, with ${WITH_ENDPOINTS.join(", ")}: host:port,host:port,...

@@ -3,10 +3,10 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defineMachine, table } from "quorate";
+import { defineModule, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
-const seats = defineMachine("seats", {                           // in a real test, import it from your service
+const seats = defineModule("seats", {                           // in a real test, import it from your service
   tables: { holds: table() },
   commands: {
     reserve({ holds, enqueue }, seat, user) {
@@ -19,7 +19,7 @@ const seats = defineMachine("seats", {                           // in a real te
 });
 
 test("a seat is held for ten minutes, even if the leader crashes", async (t) => {
-  const db = await testCluster({ machines: [seats] });
+  const db = await testCluster({ modules: [seats] });
   t.after(() => db.close());                                     // in TypeScript: await using db = ...
   const shop = db.use(seats);
   void db.queue("expiry").work(({ data }) => shop.expire(data));

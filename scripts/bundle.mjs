@@ -21,13 +21,13 @@ const PROGRAMS = [
   "sim/worker.js",
   "bench/main.js",
   "bench/load-process.js",
-  "bench/quorate/counter-machine.js",
+  "bench/quorate/counter-module.js",
   "bench/quorate/first-write.js",
   "bench/quorate/probe.js",
   "bench/quorate/replicated-member.js",
   "bench/quorate/service-member.js",
   "bench/redis/service.js",
-  "bench/shop/machine.js",
+  "bench/shop/module.js",
   "bench/shop/service.js",
 ];
 /** Entry points for operators and tests. They may load more than they import, so that they do not split the bundles of a service. */

@@ -1,4 +1,4 @@
-/** Exports of `quorate`: `replicate` for a state of your own, `embed` and `connect` for the store, and the definitions of machines, queues and workflows. */
+/** Exports of `quorate`: `replicate` for a state of your own, `embed` and `connect` for the store, and the definitions of modules, queues and workflows. */
 
 import { notInBundle } from "./raft/errors.ts";
 import type * as raft from "./raft/index.ts";
@@ -123,17 +123,17 @@ export type {
   Row,
 } from "./store/protocol/index-types.ts";
 export type { IndexInfo } from "./store/protocol/indexes.ts";
-export { defineMachine, table } from "./store/protocol/define-machine.ts";
+export { defineModule, table } from "./store/protocol/define-module.ts";
 export type {
   CommandContext,
   CommandTable,
-  Machine,
-  MachineClient,
+  Module,
+  ModuleClient,
   QueryContext,
   QueryTable,
   TableBuilder,
   TableDefinition,
-} from "./store/protocol/define-machine.ts";
+} from "./store/protocol/define-module.ts";
 export { defineQueue } from "./store/protocol/define-queue.ts";
 export type { QueueDefinition } from "./store/protocol/define-queue.ts";
 export type {

@@ -13,7 +13,7 @@ export interface Job {
   readonly steps?: "plain" | "undoable";
   /** Whether `enqueue` of quorate gives each job a random id, which the queue must search among its finished jobs. */
   readonly withIds?: boolean;
-  /** If set, a `put` of a service calls a command: `row` changes a row of the machine `counter`, and `seat` is the command of the README. */
+  /** If set, a `put` of a service calls a command: `row` changes a row of the module `counter`, and `seat` is the command of the README. */
   readonly incrementBy?: "row" | "seat";
   /** The call of a service of the shop. `fill` and `migration` last until their work is done. `watch` opens `keys` watches. */
   readonly shop?: "fill" | "command" | "list" | "join" | "watch" | "migration" | "nothing";
@@ -29,8 +29,8 @@ export interface Job {
   readonly turnMs?: number | undefined;
   /** Whether each of three services runs this load. */
   readonly atAll?: boolean;
-  /** Whether the keys are those of the machine `counter`, and a query reads them. Other systems ignore it. */
-  readonly inMachine?: boolean;
+  /** Whether the keys are those of the module `counter`, and a query reads them. Other systems ignore it. */
+  readonly inModule?: boolean;
   /** If set, services use this adapter. A `put` of `limit` counts a request, and one of `socket.io` ends when another server has the packet. */
   readonly adapter?: "session" | "limit" | "socket.io" | "volatile socket.io" | "keyv";
   /** If set, this share of the operations of a closed loop are gets, and the keys have a zipfian distribution. */

@@ -11,7 +11,7 @@ import type { MemberOptions } from "./embedded-cluster.ts";
 const { build, id, members, folder, consistency } = JSON.parse(
   process.argv[2] ?? "",
 ) as MemberOptions;
-// The module of the machine reads this variable when it is loaded, here and in the member's thread.
+// The file of the module reads this variable when it is loaded, here and in the member's thread.
 process.env["BENCH_BUILD"] = build;
 const { QuorateTarget } = await import("./target.ts");
 const { embed } = await importFrom(build, "quorate");
@@ -19,7 +19,7 @@ const db = await embed({
   id,
   peers: members.map((member) => `${member.id}=${member.address}`).join(),
   data: folder,
-  machines: pathToFileURL(programPath("quorate/counter-machine.js")),
+  modules: pathToFileURL(programPath("quorate/counter-module.js")),
   consistency,
 });
 const target = withAdapters(new QuorateTarget(() => db), async () =>

@@ -3,8 +3,8 @@
 import type { Client } from "../../src/index.ts";
 import type { Job } from "../load/job.ts";
 import { settle, type Outcome, type Target } from "../load/target.ts";
-import { counter, seats } from "./counter-machine.ts";
-import { orders } from "./seats-machine.ts";
+import { counter, seats } from "./counter-module.ts";
+import { orders } from "./seats-module.ts";
 import { JobClients } from "./job-clients.ts";
 import { startWorkflows, type AddWorkflow } from "./workflow-clients.ts";
 
@@ -35,7 +35,7 @@ export class QuorateTarget implements Target {
     this.#increment = job.incrementBy && incrementing(this.#client(0), job.incrementBy);
     if (job.incrementBy === "seat")
       await this.#client(0).queue(orders).configure({ maxWaiting: 10_000_000 });
-    this.#query = job.inMachine === true ? this.#client(0).use(counter).text : undefined;
+    this.#query = job.inModule === true ? this.#client(0).use(counter).text : undefined;
     this.#options = timeoutMs === undefined ? undefined : { timeoutMs };
     this.#withIds = job.withIds === true;
     this.#addWorkflow =

@@ -30,7 +30,7 @@ export const TITLES: Readonly<Record<Section, string>> = {
     "One read at a time in a service on a follower, of 10,000 keys that it has read before",
   snapshots: "Three members of replicate with a large state, each with one writer and one reader",
   ycsb: "The mixes of YCSB in three services, with lease reads and 10,000 zipfian keys",
-  commands: "Commands of a machine that change a row of 120 bytes, in a service on a follower",
+  commands: "Commands of a module that change a row of 120 bytes, in a service on a follower",
   "shop-queries": "A shop in three services: queries of 16 callers on a follower",
   "shop-commands":
     "A shop in three services: commands of 64 callers with five reads and three writes",

@@ -1,4 +1,4 @@
-/** Section `commands`: commands of a machine in a service that calls `embed`, next to a Lua script in Redis. */
+/** Section `commands`: commands of a module in a service that calls `embed`, next to a Lua script in Redis. */
 
 import type { Clusters } from "../clusters.ts";
 import type { Job } from "../load/job.ts";

@@ -35,7 +35,7 @@ export async function measureServiceReads(run: Run, clusters: Clusters): Promise
     leased.push(...(await clusters.add(EmbeddedSystem.start(build, 3, WITH_LEASES))));
   const withLeases = [...leased, ...(await ioredis(clusters))];
   await compare("µs per get, lease", withLeases);
-  await compare("µs per query, lease", withLeases, { inMachine: true });
+  await compare("µs per query, lease", withLeases, { inModule: true });
   await clusters.stop();
   const usual = await clusters.services();
   await compare("µs per get, default", [...usual, ...(await ioredis(clusters))]);

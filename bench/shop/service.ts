@@ -35,13 +35,13 @@ const CALLS = {
 async function embeddedShop(
   options: Exclude<typeof place, string>,
 ): Promise<ShopCalls & { db: Client }> {
-  const { machine } = await import("./machine.ts");
+  const { shopModule } = await import("./module.ts");
   const { embed } = await importFrom(build, "quorate");
-  const machines = pathToFileURL(programPath("shop/machine.js"));
-  const db = await embed({ ...options, machines, timeoutMs: 120_000, commandTimeoutMs: 30_000 });
+  const modules = pathToFileURL(programPath("shop/module.js"));
+  const db = await embed({ ...options, modules, timeoutMs: 120_000, commandTimeoutMs: 30_000 });
   db.member.on("role", ({ role }) => tellParent({ type: "role", role }));
   void db.ready().then(() => tellParent({ type: "applied", afterMs: performance.now() }));
-  return { ...db.use(machine), migrate: () => db.waitForRelease(), db };
+  return { ...db.use(shopModule), migrate: () => db.waitForRelease(), db };
 }
 
 async function fill(callers: number): Promise<LoadResult> {

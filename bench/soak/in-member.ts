@@ -1,17 +1,17 @@
-/** The module of the machines. The member's thread loads it, so it can also prepare and measure that thread. */
+/** The file of the modules. The member's thread loads it, so it can also prepare and measure that thread. */
 
 import { once } from "node:events";
 import { BroadcastChannel, isMainThread } from "node:worker_threads";
-import { defineMachine, table } from "../../src/index.ts";
+import { defineModule, table } from "../../src/index.ts";
 import { STORE_BOUNDS } from "../../src/store/protocol/bounds.ts";
 
-export const counter = defineMachine("counter", {
+export const counter = defineModule("counter", {
   tables: { counts: table<number>() },
   commands: { set: ({ counts }, count: number) => counts.set("only", count) },
   queries: { get: ({ counts }) => counts.get("only") ?? 0 },
 });
 
-export const tickets = defineMachine("tickets", {
+export const tickets = defineModule("tickets", {
   tables: {
     rows: table<{ round: number; team: number }>()
       .unique("byRound", "round")

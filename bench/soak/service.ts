@@ -16,7 +16,7 @@ process.on("disconnect", () => process.exit());
 if (!process.connected) process.exit();
 const db = await embed({
   address: process.argv[2],
-  machines: new URL("./in-member.js", import.meta.url),
+  modules: new URL("./in-member.js", import.meta.url),
   consistency: "lease",
   // A busy host must not fail a call, or depose the leader.
   timeoutMs: TIMEOUT_MS,

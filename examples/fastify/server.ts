@@ -10,7 +10,7 @@ const app = Fastify({ return503OnClosing: false });
 app.addHook("onSend", async (_, reply) => void (app.server.listening || reply.header("connection", "close")));
 
 // Set-up and shutdown. Fastify calls the hook after its last request. A worker of node:cluster or pm2 does not end without `exit`.
-const db = await embed({ machines: new URL("./shop.ts", import.meta.url) });
+const db = await embed({ modules: new URL("./shop.ts", import.meta.url) });
 const shop = db.use(seats);
 app.addHook("onClose", () => db.close());
 for (const name of ["SIGTERM", "SIGINT"]) process.once(name, () => app.close(() => process.exit()));

@@ -1,6 +1,6 @@
 // The state of the shop, and the code that changes it. The leader runs each command, and all members get its writes.
 
-import { defineMachine, defineQueue, table } from "quorate";
+import { defineModule, defineQueue, table } from "quorate";
 
 /** A hold that is not paid ends after this time. */
 const HOLD_MS = 10 * 60_000;
@@ -10,7 +10,7 @@ export const expiry = defineQueue<{ seat: string; since: number }>("expiry");
 /** An error keeps its plain fields on the way to the caller, so Fastify answers with this status. */
 const conflict = (message: string) => Object.assign(new Error(message), { statusCode: 409 });
 
-export const seats = defineMachine("seats", {
+export const seats = defineModule("seats", {
   tables: { holds: table<{ user: string; since: number; isPaid: boolean }>() },
   commands: {
     reserve({ holds, enqueue }, seat: string, user: string) {

@@ -1,7 +1,7 @@
 import { embed, workflow } from "quorate";
 import { orders, seats } from "./seats.ts";
 
-const db = await embed({ machines: new URL("./seats.ts", import.meta.url) });
+const db = await embed({ modules: new URL("./seats.ts", import.meta.url) });
 await db.ready();
 process.once("SIGINT", () => db.close());
 

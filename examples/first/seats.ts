@@ -1,8 +1,8 @@
-import { defineMachine, defineQueue, table } from "quorate";
+import { defineModule, defineQueue, table } from "quorate";
 
 export const orders = defineQueue<string>("orders");
 
-export const seats = defineMachine("seats", {
+export const seats = defineModule("seats", {
   tables: { owners: table<{ user: string }>().index("byUser", "user") },
   commands: {
     reserve({ owners, enqueue }, seat: string, user: string) {

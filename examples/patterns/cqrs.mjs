@@ -1,9 +1,9 @@
 // CQRS: commands change the orders, and a worker keeps a read model with the revenue of each product.
 
-import { defineMachine, table } from "quorate";
+import { defineModule, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
-const shop = defineMachine("shop", {
+const shop = defineModule("shop", {
   tables: { orders: table() },
   commands: {
     place({ orders, publish }, id, product, cents) {
@@ -14,7 +14,7 @@ const shop = defineMachine("shop", {
   },
 });
 
-const db = await testCluster({ machines: [shop] });
+const db = await testCluster({ modules: [shop] });
 
 // The writes to `tx` take effect exactly once, so no order is counted twice.
 await db.topic("order-placed").subscribe("revenue");

@@ -1,9 +1,9 @@
 // An idempotent call: a repeated request gets the first answer, and changes nothing.
 
-import { defineMachine, table } from "quorate";
+import { defineModule, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
-const bank = defineMachine("bank", {
+const bank = defineModule("bank", {
   tables: { balances: table(), answers: table() },
   commands: {
     // The caller chooses `requestId`, for example in the header Idempotency-Key.
@@ -18,7 +18,7 @@ const bank = defineMachine("bank", {
   },
 });
 
-const db = await testCluster({ machines: [bank] });
+const db = await testCluster({ modules: [bank] });
 console.log("the first request:", await db.use(bank).deposit("r1", "ann", 500));
 console.log("its repeat at another instance:", await db.connect().use(bank).deposit("r1", "ann", 500));
 console.log("a new request:", await db.use(bank).deposit("r2", "ann", 500));

@@ -1,12 +1,12 @@
 // Deletes a user at once, and all orders of that user in a job.
 // docs/guides/delete-rows.md explains it.
 
-import { defineMachine, defineQueue, table } from "quorate";
+import { defineModule, defineQueue, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
 const cleanup = defineQueue("delete-orders");
 
-const shop = defineMachine("shop", {
+const shop = defineModule("shop", {
   tables: { users: table(), orders: table() },
   commands: {
     order({ users, orders }, user, id, cents) {
@@ -24,7 +24,7 @@ function deleteOrders() {
   return db.queue(cleanup).work((job) => db.table(shop, "orders").deletePrefix(`${job.data}/`));
 }
 
-const db = await testCluster({ machines: [shop] });
+const db = await testCluster({ modules: [shop] });
 const working = deleteOrders();
 const { order, deleteUser } = db.use(shop);
 for (const user of ["7", "70"]) await db.table(shop, "users").put(user, "a name");

@@ -1,16 +1,16 @@
 // A deployment converts the balances of a bank from euros to cents.
-import { defineMachine, table } from "quorate";
+import { defineModule, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
-const former = defineMachine("bank", { tables: { accounts: table() } });
-const db = await testCluster({ machines: [former] });
+const former = defineModule("bank", { tables: { accounts: table() } });
+const db = await testCluster({ modules: [former] });
 await db.table(former, "accounts").put("ann", { euros: 7, plan: "free" });
 
 const accounts = table().migrate("to-cents", ({ euros, ...rest }) => ({
   ...rest,
   cents: 100 * euros,
 }));
-const bank = defineMachine("bank", { tables: { accounts } });
+const bank = defineModule("bank", { tables: { accounts } });
 
 await db.deploy([bank]);
 console.log((await db.table(bank, "accounts").get("ann")).value);

@@ -33,7 +33,7 @@ export class SimulationError extends Error {
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`, or its check returned `false`.
    * - `"scenario"`: the script of a scenario threw the `cause`. `"stuck"`: the script does not end.
    * - `"state"`: the state has a value that a snapshot would change, or a command has refused after a change.
-   * - `"read"`: a read, `query` or `whileLeading` of a definition has changed the state. Or a query of a machine gave two answers for one state.
+   * - `"read"`: a read, `query` or `whileLeading` of a definition has changed the state. Or a query of a module gave two answers for one state.
    * - `"exception"`: a command, `upgrade` or `whileLeading` of a definition has thrown the `cause`.
    * - `"version"`: a command has another meaning in the next version of a definition.
    * - `"endless"`: a call of the workload, a handler or a command does not end.
@@ -98,7 +98,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   workflow:
     "each attempt runs the function from its start, so move effects, the clock, randomness and reads of changing data into `flow.step`, and wait with `flow.sleep`",
   determinism:
-    "a run must depend only on its seed; look for variables that outlive a run, such as a counter in a module (keep them in `model`), and for clocks, randomness or I/O. " +
+    "a run must depend only on its seed; look for variables that outlive a run, such as a top-level counter (keep them in `model`), and for clocks, randomness or I/O. " +
     "Packages for ids have such variables, too: in this test, use `crypto.randomUUID()` instead, `v7({})` for `v7()` of uuid, or `customRandom(urlAlphabet, 21, (size) => randomBytes(size))` for `nanoid`",
   effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",
   "work-finishes":

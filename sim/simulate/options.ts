@@ -29,7 +29,7 @@ import type {
   StateMachine,
 } from "../../src/raft/interfaces/state-machine.ts";
 import type { AnyDefinition, CommandsOf, StatesOf } from "../../src/raft/json/definition.ts";
-import { machineRule } from "../../src/store/protocol/define-machine.ts";
+import { moduleRule } from "../../src/store/protocol/define-module.ts";
 import { PROFILES } from "../simulator/schedule/schedule.ts";
 import type { ActionType, FaultProfile } from "../simulator/schedule/action.ts";
 import { isKept, type DefinitionCalls } from "./operation.ts";
@@ -321,8 +321,8 @@ const rules: Rules<keyof SimulateOptions<StateMachine>> = {
 const { machine: _, digest: __, whileLeading: ___, ...rulesOfRuns } = rules;
 const rulesForStore: Rules = {
   ...rulesOfRuns,
-  machines: listOf("machines", machineRule),
-  deploy: listOf("machines", machineRule),
+  modules: listOf("modules", moduleRule),
+  deploy: listOf("modules", moduleRule),
   rollBack: must("true or false", (value) => typeof value === "boolean"),
   jobs: must("an object with a handler for each queue", (value) => {
     const handlers = isObject(value) ? Object.values(value) : [];
@@ -381,7 +381,7 @@ function rulesFor(definition: AnyDefinition | undefined): Rules {
 
 /** Returns whether these are the options for a service, and not for a state machine. */
 export function usesStore(options: object): boolean {
-  return "jobs" in options || "machines" in options || !("machine" in options);
+  return "jobs" in options || "modules" in options || !("machine" in options);
 }
 
 /** Throws `RAFT_UNSUPPORTED` in Bun and Deno. @internal */

@@ -108,13 +108,13 @@ export async function simulate<
   options: SimulateDefinitionOptions<State, Commands, Schemas, Model, Previous>,
 ): Promise<SimulationSummary>;
 /**
- * Tests a service that uses keys, locks, machines or queues. It runs the key-value store, and processes that call your workload and your handlers.
+ * Tests a service that uses keys, locks, modules or queues. It runs the key-value store, and processes that call your workload and your handlers.
  * These processes die or are paused at any `await` of a promise. Then a job runs again in another process. In the end, each job must be
  * done or a dead letter.
  *
  * ```ts
  * await simulate({
- *   machines: [shop],
+ *   modules: [shop],
  *   workload: ({ db, random }) => db.use(shop).buy(`user ${random.below(9)}`),
  *   invariant: ({ tables }) => assert(tables(shop).tickets.size <= 3),
  * });

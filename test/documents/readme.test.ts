@@ -390,10 +390,10 @@ test("the documented workflow ships and books each paid order once, and cancels 
 
 test("the documented ranges of an index return the rows that their comments name @slow", async () => {
   const guide = guideText("indexes");
-  const [machine, calls = ""] = programsIn(guide);
-  const program = `${machine}
+  const [module, calls = ""] = programsIn(guide);
+  const program = `${module}
     import { testCluster } from "quorate/testing";
-    const db = await testCluster({ machines: [people] });
+    const db = await testCluster({ modules: [people] });
     const show = ({ entries }) => console.log(entries.map(({ key }) => key).join(", "));
     ${calls.replaceAll(/^(await users.*);/gm, "show($1);")}
     await db.close();`;
@@ -596,8 +596,8 @@ describe("the documented simulation of a state machine", () => {
   });
 });
 
-test("the documented simulation of a machine fails with the documented message @slow", async () => {
-  const run = exampleOf("simulate-machine").replace("simulate({", "simulate({ shrinkRuns: 0,");
+test("the documented simulation of a module fails with the documented message @slow", async () => {
+  const run = exampleOf("simulate-module").replace("simulate({", "simulate({ shrinkRuns: 0,");
   const [, message = "", seed] =
     /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/guides/test-faults.md")) ?? [];
   expect(message).not.toBe("");

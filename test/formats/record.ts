@@ -65,8 +65,8 @@ type QueryExamples = {
 /** The queries that only a running member answers. */
 const CALLS: readonly MachineQuery[] = [
   { type: "call-counts" },
-  { type: "call", machine: "seats", name: "owner", arguments: ["A1"] },
-  { type: "call", machine: "seats", name: "price", arguments: [] },
+  { type: "call", module: "seats", name: "owner", arguments: ["A1"] },
+  { type: "call", module: "seats", name: "price", arguments: [] },
   { type: "releases", waitFor: "" },
   { type: "broadcasts", channel: "news", after: { stream: "past", offset: 1 } },
 ];
@@ -83,7 +83,7 @@ async function runMember(
   const folder = join(target, "member");
   const [steady, jump] = [clockAt(RECORDED_AT), { ms: 0 }];
   const clock = { ...steady, wallTime: () => steady.wallTime() + jump.ms };
-  const store = storeIn(folder, { clock, machines: [seats] });
+  const store = storeIn(folder, { clock, modules: [seats] });
   const applied: AppliedCommand[] = [];
   const apply = store.stateMachine.apply.bind(store.stateMachine);
   store.stateMachine.apply = (commands) => {
@@ -180,7 +180,7 @@ function queriesAfter(commands: Commands): readonly (readonly [kind: string, que
   const request = { name: lock.name, lease: lock.lease, request: lock.request };
   const limit = 100;
   const byCity = {
-    machine: "people",
+    module: "people",
     table: "users",
     name: "byCity",
     kind: "index",

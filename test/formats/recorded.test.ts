@@ -86,7 +86,7 @@ async function startMember(folder: string): Promise<{ client: Client; link: Clie
     storage: storageIn(folder),
     transport: network.transport(address),
     clock,
-    ...storeIn(folder, { clock, machines: [seats], commandTimeoutMs: 30_000 }),
+    ...storeIn(folder, { clock, modules: [seats], commandTimeoutMs: 30_000 }),
   });
   const link = network.clientLink("client");
   const client = Client.connect({ endpoints: [address], link, clock, timeoutMs: 30_000 });

@@ -11,7 +11,7 @@ import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/sta
 import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../src/store/protocol/commands.ts";
-import { defineMachine, table } from "../../src/store/protocol/define-machine.ts";
+import { defineModule, table } from "../../src/store/protocol/define-module.ts";
 import { unpackQuery } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { decodeSessionCommand } from "../../src/raft/codec/sessions.ts";
@@ -40,7 +40,7 @@ export const SECRET = "the-secret-of-the-recorded-formats";
 /** The wall time at which each recording begins. */
 export const RECORDED_AT = Date.UTC(2030, 0, 15);
 
-export const seats = defineMachine("seats", {
+export const seats = defineModule("seats", {
   tables: { owners: table<string>() },
   commands: {
     reserve({ owners }, seat: string, user: string) {
@@ -78,7 +78,7 @@ export interface Recording {
     readonly bytes: string;
     readonly answer: object;
   }[];
-  /** Queries of a machine, which only a running member answers. */
+  /** Queries of a module, which only a running member answers. */
   readonly calls: Recording["queries"];
   /** The texts that other systems have seen, and that must stay the same. */
   readonly ids: { readonly twoPhase: string; readonly idempotencyKey: string };
@@ -166,7 +166,7 @@ export class Replay {
     return plain(result);
   }
 
-  /** Cannot answer the query of a machine: use `askMember` for it. */
+  /** Cannot answer the query of a module: use `askMember` for it. */
   async ask(bytes: string): Promise<object> {
     const query = unpackQuery(decode(bytesOf(bytes)));
     // Only a leader answers the query of a worker.

@@ -164,7 +164,7 @@ async function endJobs(client: Client): Promise<void> {
 async function buildIndexes(client: Client, propose: Propose): Promise<void> {
   const user = { email: "ann@example.com", city: "Oslo", since: new Date(0), age: 30, isNew: true };
   for (const id of ["ann", "bob"]) await client.put(`people/users/${id}`, user);
-  const table = { machine: "people", table: "users", isEnforced: true, awaitsMigration: false };
+  const table = { module: "people", table: "users", isEnforced: true, awaitsMigration: false };
   const indexes = [
     { ...table, name: "byCity", kind: "index", fields: ["city"] },
     { ...table, name: "perAge", kind: "count", fields: ["age", "since", "isNew"] },
@@ -191,7 +191,7 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   await propose({ type: "put", key: "short", value: 1, ttlMs: DAY_MS, keepTtl: true });
   await propose({ type: "expire", key: "short", ttlMs: 2 * DAY_MS });
   await propose({ type: "delete", key: "short" });
-  await propose({ type: "call", machine: "seats", name: "reserve", arguments: [], id: "call" });
+  await propose({ type: "call", module: "seats", name: "reserve", arguments: [], id: "call" });
 
   const revoked = await propose({ type: "grant-lease", ttlMs: DAY_MS, ...HOLDER });
   await propose({ type: "put", key: "revoked", value: "v", lease: { id: revoked } });
@@ -212,7 +212,7 @@ async function sendRareCommands(propose: Propose): Promise<void> {
   await propose({ type: "report-stacks", ...worker, reports: [{ claim: 1, report: "at main" }] });
   // The worker does not have this claim.
   const end = { type: "done", claim: 9, operations: [] } as const;
-  const call = { machine: "seats", name: "reserve", arguments: [], id: "call" };
+  const call = { module: "seats", name: "reserve", arguments: [], id: "call" };
   await propose({ type: "finish-call", ...worker, end, ...call });
   const effects = { reads: [], operations: [], outcome: { type: "returned" } } as const;
   await propose({ type: "effects", release, parts: [effects], job: { ...worker, end } });

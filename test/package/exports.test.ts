@@ -21,7 +21,7 @@ import type { OpenedStorage, StateMachine } from "quorate/raft";
 import { readBackup, readLog, verifyLog } from "quorate/admin";
 import { jsonCommand, MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/raft-clients";
 import { Raft, defaultRaftOptions } from "quorate/core";
-import { connect, defineMachine, defineState, isRaftError, replicate, table } from "quorate";
+import { connect, defineModule, defineState, isRaftError, replicate, table } from "quorate";
 import { kvStore } from "quorate/store-member";
 import { Metrics } from "quorate/integrations";
 import type { MonitoringEvents } from "quorate/integrations";
@@ -52,7 +52,7 @@ export const sold = tillClient.propose(jsonCommand("sell", 1));
 export const issues = (error: unknown) => isRaftError(error, "RAFT_JOB_FAILED") && error.issues;
 // @ts-expect-error
 export const misspelled = (error: unknown) => isRaftError(error, "RAFT_JOB_FAILS");
-export const people = defineMachine("people", {
+export const people = defineModule("people", {
   tables: { users: table<{ email: string; age: number }>().unique("byEmail", "email").index("byAge", "age").count("all") },
   queries: {
     one: ({ users }, email: string) => users.byEmail.get(email),

@@ -35,10 +35,10 @@ const WAIT = { timeout: 90_000, interval: 200 };
 interface Recipe {
   readonly example: string;
   readonly dev: string;
-  /** The module of the machine, and the one with the worker and the cron job. */
+  /** The file of the module, and the one with the worker and the cron job. */
   readonly shop: string;
   readonly workers: string;
-  /** The extension of a module that `shop` imports, in the import and on the disk. */
+  /** The extension of a file that `shop` imports, in the import and on the disk. */
   readonly extensions: readonly [string, string];
 }
 
@@ -46,7 +46,7 @@ interface Framework extends Recipe {
   readonly build: string;
   /** All that a host needs to run the build. */
   readonly deployed: readonly string[];
-  /** Whether the build runs the module that calls `embed`. */
+  /** Whether the build runs the file that calls `embed`. */
   readonly bootstrapsCluster: boolean;
   /** Adds routes for `HANDLERS`, as the guide says. */
   readonly addHandlers?: (service: Service) => void;
@@ -121,7 +121,7 @@ const FRAMEWORKS: Readonly<Record<string, Framework>> = {
     ...NEXT,
     example: "nuxt",
     dev: "npm run dev -- --host 127.0.0.1",
-    shop: "server/machines/shop.ts",
+    shop: "server/quorate/shop.ts",
     workers: "server/plugins/db.ts",
     deployed: [".output"],
     bootstrapsCluster: false,
@@ -256,7 +256,7 @@ async function answers(
   );
 }
 
-/** Starts the development mode, and changes the command, a module that it imports, the handler and the cron function. */
+/** Starts the development mode, and changes the command, a file that it imports, the handler and the cron function. */
 async function expectFreshCode(
   service: Service,
   { dev, shop, workers, extensions }: Recipe,
@@ -374,7 +374,7 @@ async function expectWorkingBuild(
   }
 }
 
-/** Lets the machine import a file, and that file a package. The output of a tracer needs both. */
+/** Lets the module import a file, and that file a package. The output of a tracer needs both. */
 function addImports(service: Service, { example, shop }: Framework): void {
   service.write(
     "node_modules/verbs/package.json",
@@ -507,9 +507,9 @@ describe.each(["turbopack", "webpack"])(
       );
 
       const [port, address] = [await freePorts(), `127.0.0.1:${await freePorts()}`];
-      const machines = ["--machines", join(service.folder, "lib/shop.ts")];
+      const modules = ["--modules", join(service.folder, "lib/shop.ts")];
       service.start(
-        `quorate node --id n1 --peers n1=${address} --data data ${machines.join(" ")}`,
+        `quorate node --id n1 --peers n1=${address} --data data ${modules.join(" ")}`,
         {},
       );
       rmSync(join(service.folder, "instrumentation.ts"));

@@ -194,7 +194,7 @@ describe("runtimes", () => {
   );
 });
 
-/** Writes a service that names its machines like this, and returns its folder. */
+/** Writes a service that names its modules like this, and returns its folder. */
 async function serviceWith(name: string): Promise<string> {
   const service = await mkdtemp(join(app, "service-"));
   await writeFile(join(service, "shop.ts"), SHOP);

@@ -275,7 +275,7 @@ describe("the code that a program loads", () => {
       import "quorate/integrations";
       import "quorate/opentelemetry";
       import "quorate/sim";
-      import "./dist/bundles/bench/quorate/counter-machine.js";
+      import "./dist/bundles/bench/quorate/counter-module.js";
       const db = await embed({ data: ${JSON.stringify(await temporaryFolder())}, thread: false });
       await db.close();`);
 

@@ -5,7 +5,7 @@ import { mail } from "./shop";
 export const DB = Symbol("db");
 
 @Module({
-  providers: [{ provide: DB, useFactory: () => embed({ machines: require.resolve("./shop") }) }],
+  providers: [{ provide: DB, useFactory: () => embed({ modules: require.resolve("./shop") }) }],
   exports: [DB],
 })
 export class DbModule {

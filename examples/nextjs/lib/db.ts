@@ -6,7 +6,7 @@ import { mail } from "./shop";
 const lib = `${process.cwd()}/lib`; // webpack finds this form,
 void join(process.cwd(), "lib"); // and Turbopack this one.
 
-export const db = await embed({ machines: join(lib, "shop.ts"), reload: true });
+export const db = await embed({ modules: join(lib, "shop.ts"), reload: true });
 
 if (process.env.NEXT_PHASE !== "phase-production-build") {
   void db.queue(mail).work(({ data }) => console.log(`mail to ${data.user}: ${data.seat} is yours`));

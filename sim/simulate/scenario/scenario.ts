@@ -112,14 +112,14 @@ export async function scenario<Machine extends StateMachine>(
     >,
   ) => unknown,
 ): Promise<void>;
-/** Runs a script with the store and your machines. `cluster.db` finds the leader, and the `db` of a member reaches only that member. */
+/** Runs a script with the store and your modules. `cluster.db` finds the leader, and the `db` of a member reaches only that member. */
 export async function scenario(
   options: ScenarioOptions &
-    Pick<SimulateStoreOptions, "machines" | "invariant"> & { readonly machine?: undefined },
+    Pick<SimulateStoreOptions, "modules" | "invariant"> & { readonly machine?: undefined },
   script: (
     cluster: ScenarioCluster<
       ScenarioMember & { readonly db: Client },
-      Pick<SimulateStoreOptions, "machines">
+      Pick<SimulateStoreOptions, "modules">
     > & { readonly db: Client },
   ) => unknown,
 ): Promise<void>;
@@ -143,7 +143,7 @@ export async function scenario(options: ScenarioOptions, script: Script): Promis
   assertNode("scenario");
   throwIfInvalid(anyFunction("the script", script));
   const { snapshot = SNAPSHOT, tuning, spares = 0, ...rest } = { ...options };
-  checkNames(options, `${COMMON} ${usesStore(rest) ? "machines" : "machine digest whileLeading"}`);
+  checkNames(options, `${COMMON} ${usesStore(rest) ? "modules" : "machine digest whileLeading"}`);
   throwIfInvalid(integer(0, 7)("spares", spares));
   const [own, settings] = checked({ ...rest, durationMs: rest.durationMs ?? 120_000 });
   const { nodes = 3, firstSeed: seed } = settings;
@@ -311,7 +311,7 @@ function machineSubject(options: CustomOptions): Subject {
 
 function storeSubject(options: JobsOptions, schedule: Schedule): Subject {
   const application = new JobsApplication(options, { schedule });
-  const codes = new Map<number, JobsOptions["machines"]>();
+  const codes = new Map<number, JobsOptions["modules"]>();
   let world: WorkloadWorld<ClientOperation>;
   let journal: Journal;
   return {
@@ -323,9 +323,9 @@ function storeSubject(options: JobsOptions, schedule: Schedule): Subject {
       return { history: journal.history, start() {}, burst() {}, callByAll: () => [] };
     },
     install(slot, code) {
-      checkNames(code, "machines", ["machines"]);
+      checkNames(code, "modules", ["modules"]);
       checked(code);
-      codes.set(slot, (code as JobsOptions).machines);
+      codes.set(slot, (code as JobsOptions).modules);
     },
     start(cluster, script) {
       const recorded = new RecordedCalls(journal);

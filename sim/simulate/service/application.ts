@@ -1,11 +1,11 @@
-/** Runs the machines, the handlers and the workload of a user of `quorate/sim` with the key-value store. */
+/** Runs the modules, the handlers and the workload of a user of `quorate/sim` with the key-value store. */
 
 import { dataIn } from "../../../src/store/protocol/plain-data.ts";
 import { fromStored } from "../../../src/store/protocol/values.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
-import { tablesIn as declaredIn } from "../../../src/store/protocol/define-machine.ts";
-import type { Machine } from "../../../src/store/protocol/define-machine.ts";
-import { runWithTimeLimit } from "../../../src/store/member/machines/time-limit.ts";
+import { tablesIn as declaredIn } from "../../../src/store/protocol/define-module.ts";
+import type { Module } from "../../../src/store/protocol/define-module.ts";
+import { runWithTimeLimit } from "../../../src/store/member/modules/time-limit.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
@@ -106,14 +106,14 @@ export class JobsApplication implements Application {
 
   member(
     { clock, store, schedule, scheduler }: Parameters<Application["member"]>[0],
-    machines: JobsOptions["machines"] = this.#options.machines,
+    modules: JobsOptions["modules"] = this.#options.modules,
   ): ApplicationMember {
     const { deploy } = this.#options;
     const isNew = isDeployed(schedule, scheduler.nowUs);
     const member = kvStore({
       clock,
       tables: store === undefined ? memoryTables() : durableTables(store, clock),
-      machines: isNew ? deploy : machines,
+      modules: isNew ? deploy : modules,
       checkQuery: askingTwice((text) => this.#ghost?.report("read", text, undefined)),
       runCommands: (run) =>
         withTimeAndRandom(
@@ -212,7 +212,7 @@ export class JobsApplication implements Application {
         return found === undefined ? [] : [[key, fromStored(found.value)] as const];
       }),
     );
-    return { model: this.#model, keys, tables: (machine) => tablesIn(keys, machine) };
+    return { model: this.#model, keys, tables: (module) => tablesIn(keys, module) };
   }
 
   /** Returns the jobs that must still run. */
@@ -263,11 +263,11 @@ export class JobsApplication implements Application {
   }
 }
 
-function tablesIn<Definition extends Machine>(
+function tablesIn<Definition extends Module>(
   keys: StoreSeen["keys"],
-  machine: Definition,
+  module: Definition,
 ): TablesSeen<Definition> {
-  const tables = declaredIn(machine).map(({ name, prefix }) => {
+  const tables = declaredIn(module).map(({ name, prefix }) => {
     const own = [...keys].filter(([key]) => key.startsWith(prefix));
     return [name, new Map(own.map(([key, value]) => [key.slice(prefix.length), value]))];
   });

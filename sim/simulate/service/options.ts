@@ -5,7 +5,7 @@ import type { Client } from "../../../src/store/client/client.ts";
 import type { Job } from "../../../src/store/client/jobs/attempt.ts";
 import type { DeadLetter } from "../../../src/store/client/jobs/queue.ts";
 import type { JobWrites } from "../../../src/store/client/jobs/job-writes.ts";
-import type { Machine, TableDefinition } from "../../../src/store/protocol/define-machine.ts";
+import type { Module, TableDefinition } from "../../../src/store/protocol/define-module.ts";
 import type { PlainValue } from "../../../src/store/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "../options.ts";
 
@@ -18,15 +18,15 @@ export interface SimulateStoreOptions<Model = undefined> extends Omit<
   SimulateOptions<StateMachine, Model>,
   "machine" | "workload" | "invariant" | "atEnd" | "digest"
 > {
-  /** The machines that the members run. */
-  readonly machines?: readonly Machine[] | undefined;
+  /** The modules that the members run. */
+  readonly modules?: readonly Module[] | undefined;
   /**
-   * The machines of your next deployment. In each run, the members restart with these machines one by one, so both versions run side by
+   * The modules of your next deployment. In each run, the members restart with these modules one by one, so both versions run side by
    * side. Three out of four runs omit the faults of the `profile`, because faults often stop the calls that would reveal an
    * incompatibility.
    */
-  readonly deploy?: readonly Machine[] | undefined;
-  /** Whether each run goes back to `machines` after some or all members have got those of `deploy`. Default false. */
+  readonly deploy?: readonly Module[] | undefined;
+  /** Whether each run goes back to `modules` after some or all members have got those of `deploy`. Default false. */
   readonly rollBack?: boolean | undefined;
   /**
    * The handlers of your queues, by the name of the queue. A handler can be a `workflow`. Use the same code as in production, but replace
@@ -77,12 +77,12 @@ export interface StoreSeen<Model = undefined> {
   readonly model: Model;
   /** All keys of the store with their values. */
   readonly keys: ReadonlyMap<string, PlainValue>;
-  /** Returns the tables of a machine, each as a `Map`. */
-  readonly tables: <Definition extends Machine>(machine: Definition) => TablesSeen<Definition>;
+  /** Returns the tables of a module, each as a `Map`. */
+  readonly tables: <Definition extends Module>(module: Definition) => TablesSeen<Definition>;
 }
 
-/** The tables of a machine by name. */
-export type TablesSeen<Definition extends Machine> = {
+/** The tables of a module by name. */
+export type TablesSeen<Definition extends Module> = {
   readonly [Name in keyof Definition["tables"]]: ReadonlyMap<
     string,
     Definition["tables"][Name] extends TableDefinition<infer Value, unknown> ? Value : never

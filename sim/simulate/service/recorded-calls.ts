@@ -29,7 +29,7 @@ export class RecordedCalls {
    * Returns `target` with methods that are recorded as `path.method(...)`. It stays the same object unless it is frozen, because the library
    * recognizes its own objects.
    */
-  watch<Target extends object>(target: Target, path: string, isMachine = false): Target {
+  watch<Target extends object>(target: Target, path: string, isModule = false): Target {
     if (this.#known.has(target)) return target;
     const watched = Object.isFrozen(target) ? { ...target } : target;
     this.#known.add(watched);
@@ -39,9 +39,9 @@ export class RecordedCalls {
         const running = runningNow();
         // The library calls its own methods, too.
         if (running === undefined) return call(...given);
-        if (!isMachine && HANDLES.has(name)) return this.#handle(call, given, path, name);
+        if (!isModule && HANDLES.has(name)) return this.#handle(call, given, path, name);
         const text = `${path}.${name}(${given.map(argumentText).join(", ")})`;
-        const shown = isMachine ? shortText : resultText;
+        const shown = isModule ? shortText : resultText;
         return within(undefined, () => this.#call(running, { call, given, path, text, shown }));
       };
       Reflect.defineProperty(watched, name, { value, configurable: true, writable: true });

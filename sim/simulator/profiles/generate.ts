@@ -77,7 +77,7 @@ function generateDrills(seed: number, profile: Profile, { nodes }: GenerateOptio
   };
 }
 
-/** Deploys a version of the machine in a fifth of the seeds. */
+/** Deploys a version of the module in a fifth of the seeds. */
 function withVersions(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate versions");
   return rng.chance(170_000) ? withDeployment(schedule, rng.chance(300_000)) : schedule;

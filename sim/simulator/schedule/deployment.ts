@@ -1,4 +1,4 @@
-/** Adds a rolling deployment of new machines to a schedule. */
+/** Adds a rolling deployment of new modules to a schedule. */
 
 import { Rng } from "../util/random.ts";
 import type { Action } from "./action.ts";
@@ -49,7 +49,7 @@ export function withCallsBetweenSteps(schedule: Schedule): Schedule {
   return { ...schedule, operations: [...operations, ...added] };
 }
 
-/** Returns whether a member that starts at this time gets the new machines. */
+/** Returns whether a member that starts at this time gets the new modules. */
 export function isDeployed(
   { deployAtMs = Infinity, rollBackAtMs = Infinity }: Schedule,
   nowUs: number,

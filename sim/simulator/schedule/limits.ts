@@ -38,8 +38,8 @@ const HARSH = {
   ancestors: [1],
   surplusJobs: [0, 1],
   conflicts: [0],
-  machineCalls: [1, 2],
-  machineCallBytes: [1, 100],
+  moduleCalls: [1, 2],
+  moduleCallBytes: [1, 100],
   viewsLength: [1, 100],
   waitingMessagesLength: [100, 200],
 } as const;
@@ -203,7 +203,8 @@ export function withSmallLimits(schedule: Schedule, kind?: "gentle"): Schedule {
   const draw = (small: Readonly<Record<string, readonly number[]>>, ppm: number) =>
     Object.fromEntries(
       Object.entries(small).flatMap(([name, values]) => {
-        const rng = new Rng(seed, `generate ${name}`);
+        // Recorded seeds depend on this label, so it keeps the former names of two limits.
+        const rng = new Rng(seed, `generate ${name.replace("moduleCall", "machineCall")}`);
         return rng.chance(ppm) ? [[name, rng.pick(values)] as const] : [];
       }),
     );

@@ -55,9 +55,9 @@ export interface Schedule {
   readonly stateOnDisk?: StateModel | undefined;
   /** Whether nodes get a build with a next format version of the store, which has no new commands. Initial members get it when they restart. */
   readonly upgrades?: boolean | undefined;
-  /** Members that start from this time on have a higher version of the machines. */
+  /** Members that start from this time on have a higher version of the modules. */
   readonly deployAtMs?: number | undefined;
-  /** From this time on, they get the former machines again. */
+  /** From this time on, they get the former modules again. */
   readonly rollBackAtMs?: number | undefined;
   /** Members that start from this time on have the deployed migrations, in spite of a rollback. */
   readonly repairAtMs?: number;

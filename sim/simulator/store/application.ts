@@ -10,9 +10,9 @@ import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { isDeployed } from "../schedule/deployment.ts";
 import { StoreChecks } from "./checks/checks.ts";
-import { ledgerOptions } from "./features/ledger/machine.ts";
+import { ledgerOptions } from "./features/ledger/module.ts";
 import { recordEntries } from "./features/tables/table-checks.ts";
-import { machineFor } from "./features/tables/machine.ts";
+import { moduleFor } from "./features/tables/module.ts";
 import { withDeliveries } from "./features/jobs/claim-checks.ts";
 import type { KeyOperation } from "./clients/operation.ts";
 import { steadyClocksOf } from "./checks/wall-clocks.ts";
@@ -33,19 +33,19 @@ export const kvApplication: Application<KeyOperation> = {
     // Probes also fill the cache, so half of the seeds have none.
     if (store && report && schedule.seed % 2 === 0)
       probeTables(tables, new Rng(schedule.seed, `probes ${slot} ${scheduler.nowUs}`), report);
-    const { machines = [], runCommands } = ledgerOptions(
+    const { modules = [], runCommands } = ledgerOptions(
       slot,
       clock,
       isDeployed(schedule, scheduler.nowUs),
       // A leader with another release hands over, which would spoil the time of a drill.
       schedule.drills === undefined,
     );
-    const others = new Set(FEATURES.flatMap((feature) => feature.machines ?? []));
+    const others = new Set(FEATURES.flatMap((feature) => feature.modules ?? []));
     const { nowUs } = scheduler;
-    for (const each of [machineFor(schedule, clock, nowUs), notaryFor(schedule, nowUs)])
+    for (const each of [moduleFor(schedule, clock, nowUs), notaryFor(schedule, nowUs)])
       if (each !== undefined) others.add(each);
     const takeEntries = recordEntries(tables);
-    const options = { clock, tables, machines: [...machines, ...others], runCommands };
+    const options = { clock, tables, modules: [...modules, ...others], runCommands };
     const member = storeOfBuild(FORMAT_VERSION + Number(isUpgraded), options, limits);
     if (report && excuses) checkWakeUps(member.stateMachine, clock, excuses, report);
     const recorded = withDeliveries({

@@ -92,7 +92,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
   "only `connect`, `embed` or `replicate` call it, in a real process": `
     raft/util/logging: lineLogger, escaping, skipJsonWarning; store/client/client: connect;
     store/client/jobs/unhandled-rejections: onUnhandled; store/protocol/commands: hasWrites, isData;
-    store/protocol/define-machine: machinesIn; store/protocol/machine-calls: isData; store/protocol/schedules: isData;`,
+    store/protocol/define-module: modulesIn; store/protocol/module-calls: isData; store/protocol/schedules: isData;`,
   "only real transports call it": `
     raft/client/connection: onProgress; raft/node/node: onProgress;
     raft/transport/messages: isBulk; raft/util/logging: LogOnce, warn, forget;
@@ -104,11 +104,11 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/tables/durable: format, isEmpty, storeId, betweenBatches, onDamage, #moveIn, #reopenEmpty;
     raft/tables/durable: bytesIn, startsIn, catchUp, pathOf, keyOf; store/state/measure: spaceOf;`,
   "needs real time": `
-    raft/interfaces/clock: setTimer, defer, soon; store/member/machines/time-limit: wasIdle, runWithTimeLimit;`,
+    raft/interfaces/clock: setTimer, defer, soon; store/member/modules/time-limit: wasIdle, runWithTimeLimit;`,
   "no generator yet: queries that are slow, or fail in the caller": `
     raft/node/reads: withoutWaiting, queryError; store/client/nearby-queries: #readAsUsual;
-    store/member/machines/async-queries: lastOf; store/member/machines/query-runner: isCongested, #late, marked;
-    store/member/machines/time-limit: get paused, checkAsync, error;`,
+    store/member/modules/async-queries: lastOf; store/member/modules/query-runner: isCongested, #late, marked;
+    store/member/modules/time-limit: get paused, checkAsync, error;`,
   "no generator yet: a cluster from a backup or from older copies of the data": `
     raft/client/known-cluster: onOtherTimeline; raft/client/member-client: bootstrap, upload; raft/core/snapshot: onBootstrapFrom;
     raft/node/failures: adviceOn; raft/node/node: isBackup; raft/parts/bootstrap: withBackup;
@@ -122,7 +122,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
   "no generator yet: these edits of schemas, tables and workflows": `
     raft/tables/records: unknownTable; store/client/jobs/attempt: warn; store/client/jobs/parking: add, parkSoon, park;
     store/client/jobs/replay: repeatText; store/client/jobs/step: get hasTimedOut; store/client/jobs/undo: #skip;
-    store/member/releases/check: #hasRows, #addLimit; store/protocol/define-machine: storedAs;
+    store/member/releases/check: #hasRows, #addLimit; store/protocol/define-module: storedAs;
     store/member/releases/samples: coversSummary, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn;
     store/member/releases/samples: isShown, counts, read, matters; store/member/releases/admission: isOld;
     store/member/releases/rollout: #isInvalidRow; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
@@ -130,7 +130,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/storage/key-value: *; raft/client/operation: unbatch; raft/node/backup-log: logChanged;
     raft/parts/discovery/discovery: resolve; raft/server/with-clients: attributed; raft/util/scope: errorWith;
     store/client/jobs/worker: #refuse, #sendApart; store/member/jobs/warnings: #countDropped;
-    store/member/machines/recorded-effects: has; store/two-phase/abandoned-transactions: late;`,
+    store/member/modules/recorded-effects: has; store/two-phase/abandoned-transactions: late;`,
 };
 
 /** The path below `src` and the name of each function in `NOT_CALLED`. */

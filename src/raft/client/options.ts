@@ -83,7 +83,7 @@ export interface RaftClientOptions {
    */
   readonly maxPending?: number | undefined;
   /**
-   * Maximum number of requests in flight. A batch of calls is one request, and the command of a machine counts as 3/8. Sending also pauses while 16 MiB are in flight.
+   * Maximum number of requests in flight. A batch of calls is one request, and the command of a module counts as 3/8. Sending also pauses while 16 MiB are in flight.
    * Default 256.
    *
    * @internal

@@ -27,10 +27,10 @@ import type { PlainValue, Plain, PlainResult, Writable } from "../protocol/value
 import type {
   IndexesIn,
   InputIn,
-  Machine,
-  MachineClient,
+  Module,
+  ModuleClient,
   ValueIn,
-} from "../protocol/define-machine.ts";
+} from "../protocol/define-module.ts";
 import type { StandardSchema } from "../../raft/util/schemas.ts";
 import { streamBackup } from "./backup.ts";
 import { loadCache, type CacheOptions, type Cache } from "./cache.ts";
@@ -68,7 +68,7 @@ import { listLeases, listLocks, listQueues, listSchedules, listSubscriptions } f
 import type { LockInfo, QueueInfo, ScheduleInfo, ListLocksOptions, ListOptions } from "./lists.ts";
 import { Lock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
 import type { LockOptions, SemaphoreOptions } from "./locks.ts";
-import { machineClient, waitForRelease, type Shortcuts } from "./machines.ts";
+import { moduleClient, waitForRelease, type Shortcuts } from "./modules.ts";
 import { deletePrefix, readRange, scanRange, type RangeResult } from "./ranges.ts";
 import { Service, prefixOf, register } from "./service-registry.ts";
 import type { Registration, RegisterOptions } from "./service-registry.ts";
@@ -321,14 +321,14 @@ export class Client implements AsyncDisposable {
    * ```
    */
   table<Value extends Plain<Value> = PlainValue>(name: string): Table<Value>;
-  /** Returns a table that validates its rows with a schema, as `table(schema)` does in a machine. */
+  /** Returns a table that validates its rows with a schema, as `table(schema)` does in a module. */
   table<Value extends Plain<Value>, Input = Value>(
     name: string,
     schema: StandardSchema<Input, Value>,
   ): Table<Value, Input>;
-  /** Returns a table of a machine, with the type, the schema and the indexes of its definition. Writes to it bypass the commands of the machine. */
-  table<Definition extends Machine, Name extends keyof Definition["tables"] & string>(
-    machine: Definition,
+  /** Returns a table of a module, with the type, the schema and the indexes of its definition. Writes to it bypass the commands of the module. */
+  table<Definition extends Module, Name extends keyof Definition["tables"] & string>(
+    module: Definition,
     name: Name,
   ): Table<ValueIn<Definition["tables"][Name]>, InputIn<Definition["tables"][Name]>> &
     ClientIndexes<
@@ -336,7 +336,7 @@ export class Client implements AsyncDisposable {
       IndexesIn<Definition["tables"][Name]>,
       ReadOptions
     >;
-  table(owner: string | Machine, second?: string | StandardSchema): Table<unknown> {
+  table(owner: string | Module, second?: string | StandardSchema): Table<unknown> {
     const type =
       typeof second === "string" ? tableIn(owner, second) : tableNamed(owner as string, second);
     if (typeof owner !== "string") this.#store.opened.set(owner.name, owner);
@@ -401,7 +401,7 @@ export class Client implements AsyncDisposable {
   }
 
   /**
-   * Returns the commands and queries of a machine as methods. `options` apply to each call, `consistency` only to queries. Throws
+   * Returns the commands and queries of a module as methods. `options` apply to each call, `consistency` only to queries. Throws
    * `RAFT_INVALID_OPTION`.
    *
    * ```ts
@@ -413,11 +413,11 @@ export class Client implements AsyncDisposable {
    * reads, and with `RAFT_INVALID_COMMAND` if the leader does not know the command or query. With `embed`, the caller's own member runs a
    * query that the leader does not know.
    */
-  use<Definition extends Machine>(
-    machine: Definition,
+  use<Definition extends Module>(
+    module: Definition,
     options: ReadOptions = {},
-  ): MachineClient<Definition> {
-    return machineClient(this.#store, this.#ids, machine, options, this.#own);
+  ): ModuleClient<Definition> {
+    return moduleClient(this.#store, this.#ids, module, options, this.#own);
   }
 
   /**

@@ -1,10 +1,10 @@
 /**
  * The reads of a client that has a member in its process. Each read takes the fastest path that its consistency allows:
  *
- * 1. With a read lease, a cached value that is still current needs no message. A query of a machine then runs in the caller's thread.
+ * 1. With a read lease, a cached value that is still current needs no message. A query of a module then runs in the caller's thread.
  * 2. A single linearizable read goes straight to the leader, with the local member's confirmation (`core/read-index.ts`).
  * 3. Otherwise the local member reads the key, after one round trip to the leader if necessary.
- *    Or it confirms the read for a query, which runs in the caller's thread on the member's files (`member/machines/caller-queries.ts`).
+ *    Or it confirms the read for a query, which runs in the caller's thread on the member's files (`member/modules/caller-queries.ts`).
  * 4. If that fails or is slow, the read is sent like that of any other client.
  */
 
@@ -28,14 +28,14 @@ import type {
   RunQuery,
 } from "../protocol/shared-memory.ts";
 import { withoutContext } from "../protocol/shared-memory.ts";
-import { MAX_ARGUMENTS, type CallOutcome } from "../protocol/machine-calls.ts";
+import { MAX_ARGUMENTS, type CallOutcome } from "../protocol/module-calls.ts";
 import { mayAnswer, RELEASE_KEY, type ReleaseRecord } from "../protocol/releases.ts";
-import { keyIn, tablesIn, type Machine, type QueryTable } from "../protocol/define-machine.ts";
+import { keyIn, tablesIn, type Module, type QueryTable } from "../protocol/define-module.ts";
 import { fromStored, isKey, lengthOf, toStored, type StoredValue } from "../protocol/values.ts";
 import { withLifetime, type Convert, type GetResult, type StoreCalls } from "./calls.ts";
 import { partsOf, type Client } from "./client.ts";
 import { loopOf } from "./event-loop.ts";
-import type { MachineCall, Shortcuts } from "./machines.ts";
+import type { ModuleCall, Shortcuts } from "./modules.ts";
 import { OwnMember, type Found } from "./own-member.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 import { readRow, type RowType } from "../protocol/rows.ts";
@@ -147,31 +147,31 @@ export class InProcessReads implements Shortcuts {
   }
 
   queryAtOnce(
-    machine: Machine,
-    call: MachineCall,
+    module: Module,
+    call: ModuleCall,
     options: ReadOptions,
   ): Promise<CallOutcome> | undefined {
     const now = this.#clock.now();
-    const run = this.#run(machine, call, options, now);
+    const run = this.#run(module, call, options, now);
     return typeof run === "object" ? this.#loop.pass(run, now) : undefined;
   }
 
   async query(
-    machine: Machine,
-    call: MachineCall,
+    module: Module,
+    call: ModuleCall,
     options: ReadOptions,
     send: (options: ReadOptions) => Promise<CallOutcome>,
   ): Promise<OwnOutcome> {
     const [member, now] = [this.#member, this.#clock.now()];
-    let run = this.#run(machine, call, options, now);
+    let run = this.#run(module, call, options, now);
     if (member === undefined) return await send(options);
     const deadline = this.#deadlineOf(options, now);
     for (let loads = 0; typeof run === "string"; loads += 1) {
       if (atLimit("ownLoads", loads === this.#store.bounds.ownLoads)) break;
       const found: Found | undefined = await this.#load(member, run, deadline, options);
-      run = found && this.#run(machine, call, options, this.#clock.now());
+      run = found && this.#run(module, call, options, this.#clock.now());
     }
-    if (typeof run !== "object") run = await this.#runOnFiles(machine, call, options, deadline);
+    if (typeof run !== "object") run = await this.#runOnFiles(module, call, options, deadline);
     if (typeof run === "object" && run.isLate !== true) return await this.#loop.admit(run);
     const late = run;
     return await send(this.#rest(options, deadline)).catch((error: unknown) => {
@@ -182,8 +182,8 @@ export class InProcessReads implements Shortcuts {
 
   /** Resolves with `undefined` if a member must run the query, or if the signal or the client has ended. Rejects with `RAFT_TIMEOUT`. */
   async #runOnFiles(
-    machine: Machine,
-    call: MachineCall,
+    module: Module,
+    call: ModuleCall,
     options: ReadOptions,
     deadline: number,
   ): Promise<OwnOutcome | undefined> {
@@ -201,15 +201,12 @@ export class InProcessReads implements Shortcuts {
     try {
       run = await scope.race(queries.prepare(consistency === "lease"));
       if (run === undefined || this.#memberFor(options) === undefined) return undefined;
-      return await scope.endAfter(deadline - clock.now()).race(run(machine, call, reader));
+      return await scope.endAfter(deadline - clock.now()).race(run(module, call, reader));
     } catch {
       reader.hasGone = true;
       for (const abandon of reader.onGone) abandon();
       if (run === undefined || this.#memberFor(options) === undefined) return undefined;
-      throw rejection(
-        "RAFT_TIMEOUT",
-        `${call.machine}.${call.name} took more than ${timeoutMs} ms`,
-      );
+      throw rejection("RAFT_TIMEOUT", `${call.module}.${call.name} took more than ${timeoutMs} ms`);
     } finally {
       this.#running -= 1;
       scope.dispose();
@@ -301,18 +298,18 @@ export class InProcessReads implements Shortcuts {
    * Runs a query in this thread, on cached values. All values were current at the moment of the check of the read lease, because each key's change mark
    * is checked after it and marks only increase.
    */
-  #run(machine: Machine, call: MachineCall, options: ReadOptions, now: number): Run {
+  #run(module: Module, call: ModuleCall, options: ReadOptions, now: number): Run {
     const { consistency = this.#calls.settings.consistency } = options;
     const member =
       consistency === "lease" && this.runsQueries ? this.#memberFor(options) : undefined;
-    const query = machine.queries[call.name];
+    const query = module.queries[call.name];
     if (member === undefined || query === undefined || !areShort(call.arguments)) return undefined;
     // An interruption would reject each promise that the query has started, and one that it has not awaited yet would end the process.
     if (types.isAsyncFunction(query) || this.#asynchronous.has(query)) return undefined;
     if (!member.hasReadLease(now)) return undefined;
     const active = member.kept(RELEASE_KEY);
     if (active === undefined || !member.isCurrent(active, now)) return RELEASE_KEY;
-    if (!mayAnswer(this.#recordIn(active.value as string), machine, call.name)) return undefined;
+    if (!mayAnswer(this.#recordIn(active.value as string), module, call.name)) return undefined;
     let readsLeft = this.#store.bounds.ownReads;
     // The query can catch the interruption.
     let end: { readonly run: Run } | undefined;
@@ -328,7 +325,7 @@ export class InProcessReads implements Shortcuts {
     const context: Record<string, QueryTable<unknown>> = {};
     // The log does not name the entries of indexes, so the board cannot tell whether they are current.
     const stop = () => interrupt();
-    for (const type of tablesIn(machine)) {
+    for (const type of tablesIn(module)) {
       const table = (context[type.name] = tableOf(type, read, stop));
       for (const index of type.indexes)
         Reflect.set(table, index.name, { get: stop, range: stop, scan: stop });
@@ -388,7 +385,7 @@ function dataOf(value: StoredValue | undefined): GetResult["value"] {
   return value === undefined ? undefined : fromStored(value);
 }
 
-function areShort(values: MachineCall["arguments"]): boolean {
+function areShort(values: ModuleCall["arguments"]): boolean {
   let length = 0;
   for (const value of values) length += 8 + (value === undefined ? 0 : lengthOf(value));
   return length <= MAX_ARGUMENTS_LENGTH && values.length <= MAX_ARGUMENTS;

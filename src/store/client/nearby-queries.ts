@@ -1,6 +1,6 @@
 /**
- * Sends the queries of machines to the caller's own member, over a connection of its own, because the client's other calls stay with the
- * leader. So each instance serves its own queries. With `embed`, a machine is deployed together with its callers, so that member also has
+ * Sends the queries of modules to the caller's own member, over a connection of its own, because the client's other calls stay with the
+ * leader. So each instance serves its own queries. With `embed`, a module is deployed together with its callers, so that member also has
  * the queries that the active release lacks.
  */
 

@@ -17,7 +17,7 @@ import { equalTo, rangesOf, rowFrom, type IndexTarget } from "../protocol/indexe
 import type { Expectation, Expiry, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
 import type { KeyEntry } from "../protocol/results.ts";
-import { keyIn, tablesIn, type Machine, type MachineTable } from "../protocol/define-machine.ts";
+import { keyIn, tablesIn, type Module, type ModuleTable } from "../protocol/define-module.ts";
 import { isPlainObject } from "../protocol/plain-data.ts";
 import { withHidden } from "../protocol/hidden-fields.ts";
 import { lastMigrationOf, lenientReader, parserOf, rowToStore } from "../protocol/rows.ts";
@@ -79,7 +79,7 @@ export interface KeyCalls extends Pick<StoreCalls, "get"> {
   expire(key: string, ttlMs: number, options?: CallOptions): Promise<ExpireResult>;
 }
 
-type ClientTable = RowType & Pick<MachineTable, "indexes">;
+type ClientTable = RowType & Pick<ModuleTable, "indexes">;
 
 /** An expectation that only yields the current value. */
 const NEVER = { type: "index", modifiedIndex: -1 } as const;
@@ -261,11 +261,11 @@ export class Table<Value, Input = Value> {
 /** Returns the methods of an index for a client; see `ClientIndexes`. */
 export function clientIndex(
   store: StoreCalls,
-  { machine, table, name, kind, fields }: IndexTarget,
+  { module, table, name, kind, fields }: IndexTarget,
   read = readUntyped,
   migration?: string,
 ) {
-  const index = { type: "index", machine, table, name, kind, fields, migration } as const;
+  const index = { type: "index", module, table, name, kind, fields, migration } as const;
   const get = async (...given: unknown[]): Promise<unknown> => {
     const last = given.at(-1);
     const hasOptions = given.length > fields.length && (last === undefined || isPlainObject(last));
@@ -283,19 +283,19 @@ export function clientIndex(
   return { ...(kind !== "index" && { get }), ...(kind !== "count" && ranges) };
 }
 
-/** Returns a table that belongs to no machine. Throws `RAFT_INVALID_OPTION`. */
+/** Returns a table that belongs to no module. Throws `RAFT_INVALID_OPTION`. */
 export function tableNamed(name: string, schema: unknown): ClientTable {
   throwIfInvalid(nameRule("the name of a table", name));
   return { prefix: `${name}/`, parse: parserOf(schema), indexes: [] };
 }
 
-/** Returns a table of a machine. Throws `RAFT_INVALID_OPTION`. */
-export function tableIn(machine: Machine | string, table: string): ClientTable {
-  if (typeof machine === "string" || !isObject(machine?.tables))
+/** Returns a table of a module. Throws `RAFT_INVALID_OPTION`. */
+export function tableIn(module: Module | string, table: string): ClientTable {
+  if (typeof module === "string" || !isObject(module?.tables))
     throw rejection(
       "RAFT_INVALID_OPTION",
-      `expected a result of defineMachine, not ${format(machine)}`,
+      `expected a result of defineModule, not ${format(module)}`,
     );
-  throwIfInvalid(oneOf(...Object.keys(machine.tables))("the name of the table", table));
-  return tablesIn(machine).find(({ name }) => name === table) as MachineTable;
+  throwIfInvalid(oneOf(...Object.keys(module.tables))("the name of the table", table));
+  return tablesIn(module).find(({ name }) => name === table) as ModuleTable;
 }

@@ -78,7 +78,7 @@ export function withTrace<Given extends Request | JobEnd>(given: Given, trace?: 
   return request.type === "done" ? { ...given, operations: all(request.operations) } : given;
 }
 
-/** Returns whether a request calls the command of a machine. The call of a query has the same type. */
+/** Returns whether a request calls the command of a module. The call of a query has the same type. */
 export function isCommandCall(request: Request | JobEnd): boolean {
   return request.type === "call" && "id" in request;
 }

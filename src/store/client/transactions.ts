@@ -14,7 +14,7 @@ import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../protocol/comman
 import type { ResultOf } from "../protocol/commands.ts";
 import { isJobOperation, noReceiverText, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Change, Condition, Expiry, KeyOperation } from "../protocol/keys.ts";
-import { keyIn } from "../protocol/define-machine.ts";
+import { keyIn } from "../protocol/define-module.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";

@@ -28,13 +28,13 @@ export interface OwnClient {
 /** Calls `run` with a new channel for one run of the member. If the member has a thread, `run` must not settle before its end. */
 export async function withOwnChannel(
   { reads, logger, thread, queriesInCaller }: OwnClient,
-  hasMachines: boolean,
+  hasModules: boolean,
   run: (channel: OwnChannel) => Promise<void>,
 ): Promise<void> {
   const memory = new SharedArrayBuffer(BOARD_BYTES);
   const { port1, port2 } = new MessageChannel();
   const { store, queries } =
-    hasMachines && queriesInCaller ? (await import("./query-host.ts")).queryHost(logger) : {};
+    hasModules && queriesInCaller ? (await import("./query-host.ts")).queryHost(logger) : {};
   const orders = store && thread ? new MessageChannel() : undefined;
   if (orders !== undefined) store?.listen(orders.port1);
   let detach: (() => void) | undefined;

@@ -14,8 +14,8 @@ type Serve = (service: Service, newThread: NewThread) => Promise<void>;
 
 const PRELOAD = /^(?:-r|--require|--import|--(?:experimental[-_])?loader)(=|$)/;
 
-/** The machines that could only be loaded with the preloads. */
-const needPreloads = new Set<Settings["machines"]>();
+/** The modules that could only be loaded with the preloads. */
+const needPreloads = new Set<Settings["modules"]>();
 
 const withAllFlags: NewThread = (code, options) => new Worker(code, options);
 
@@ -26,13 +26,13 @@ export async function avoidingPreloads(
   serve: Serve,
 ): Promise<void> {
   const { preloads, others } = flagsOfProcess();
-  if (preloads.length === 0 || needPreloads.has(settings.machines))
+  if (preloads.length === 0 || needPreloads.has(settings.modules))
     return serve(service, withAllFlags);
   let first: unknown;
   let hasStarted = false;
   const onInfo: Service["onInfo"] = (info) => {
     hasStarted = true;
-    if (first !== undefined) needPreloads.add(settings.machines);
+    if (first !== undefined) needPreloads.add(settings.modules);
     service.onInfo(info);
   };
   try {

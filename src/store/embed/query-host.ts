@@ -1,11 +1,11 @@
-/** Lets a service run queries on the database of its member. Only a service with machines loads this file. */
+/** Lets a service run queries on the database of its member. Only a service with modules loads this file. */
 
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { fittedCache } from "../../raft/util/platform.ts";
 import { LevelHost } from "../../raft/tables/level-host.ts";
 import { errorsIn } from "../client/jobs/unhandled-rejections.ts";
-import { CallerQueries } from "../member/machines/caller-queries.ts";
+import { CallerQueries } from "../member/modules/caller-queries.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import type { MirrorLink, OwnQueries } from "../protocol/shared-memory.ts";
 

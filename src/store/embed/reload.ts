@@ -1,13 +1,13 @@
 /**
- * Implements the `reload` option of `embed`. After each change, a development server reruns the module that calls `embed`. Next.js also
- * runs several copies of that module at the same time. So all calls get the same client, and only the code of the application is replaced.
+ * Implements the `reload` option of `embed`. After each change, a development server reruns the file that calls `embed`. Next.js also
+ * runs several copies of that file at the same time. So all calls get the same client, and only the code of the application is replaced.
  */
 
 import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Client } from "../client/client.ts";
 import type { InProcessReads } from "../client/in-process-reads.ts";
-import type { Machine } from "../protocol/define-machine.ts";
+import type { Module } from "../protocol/define-module.ts";
 import { withOptions } from "../../raft/util/check-options.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
 import type { Supervisor } from "./supervisor.ts";
@@ -58,11 +58,11 @@ class Reloader<Db extends Client> {
   readonly #supervisor: Supervisor;
   readonly #logger: Logger;
   readonly #options: EmbedOptions;
-  #machines: Settings["machines"];
+  #modules: Settings["modules"];
   /** The controllers that stop the current worker, cron job or election candidate, by name. */
   readonly #running = new Map<string, AbortController>();
-  /** All machines that were passed to `use`, and their names. */
-  readonly #seen = new WeakSet<Machine>();
+  /** All modules that were passed to `use`, and their names. */
+  readonly #seen = new WeakSet<Module>();
   readonly #names = new Set<string>();
   /** The latest restart of the member. Cleared when the restart has succeeded. */
   #restarting: Promise<void> | undefined;
@@ -70,26 +70,26 @@ class Reloader<Db extends Client> {
   constructor(
     { db, reads, supervisor, logger }: Started<Db>,
     options: EmbedOptions,
-    { machines }: Settings,
+    { modules }: Settings,
   ) {
     this.db = db;
     this.#reads = reads;
     this.#supervisor = supervisor;
     this.#logger = logger;
     this.#options = options;
-    this.#machines = machines;
+    this.#modules = modules;
     this.#intercept(db);
   }
 
-  async reload(options: EmbedOptions, { machines }: Settings): Promise<Db> {
+  async reload(options: EmbedOptions, { modules }: Settings): Promise<Db> {
     if (!isDeepStrictEqual(fixedPartOf(options), fixedPartOf(this.#options)))
       this.#logger.warn(
-        "a reload replaces only the machines: restart the process to change other options of embed",
+        "a reload replaces only the modules: restart the process to change other options of embed",
       );
     if (isProduction()) {
-      if (!this.#supervisor.hasSameMachines(machines))
+      if (!this.#supervisor.hasSameModules(modules))
         this.#logger.warn(
-          "the machines of this call are ignored, because NODE_ENV is production and an earlier call has others",
+          "the modules of this call are ignored, because NODE_ENV is production and an earlier call has others",
         );
       return this.db;
     }
@@ -97,13 +97,13 @@ class Reloader<Db extends Client> {
       this.#logger.info(`a reload stops ${[...this.#running.keys()].join(", ")}`);
     for (const running of this.#running.values()) running.abort();
     this.#running.clear();
-    const hadMachines = this.#machines !== undefined;
-    this.#machines = machines;
-    if (hadMachines || machines !== undefined) await this.#restart();
+    const hadModules = this.#modules !== undefined;
+    this.#modules = modules;
+    if (hadModules || modules !== undefined) await this.#restart();
     return this.db;
   }
 
-  /** Wraps the client's methods to handle reloads. A module that calls them can be reloaded without the module that calls `embed`. */
+  /** Wraps the client's methods to handle reloads. A file that calls them can be reloaded without the file that calls `embed`. */
   #intercept(db: Client): void {
     const [queue, cron, election] = [db.queue.bind(db), db.cron.bind(db), db.election.bind(db)];
     const [use, close] = [db.use.bind(db), db.close.bind(db)];
@@ -123,9 +123,9 @@ class Reloader<Db extends Client> {
         run(call, this.#replacing(`the candidate for ${name}`, options));
       return result;
     };
-    db.use = (machine, options) => {
-      const calls = use(machine, options);
-      this.#onMachine(machine);
+    db.use = (module, options) => {
+      const calls = use(module, options);
+      this.#onModule(module);
       const waiting = Object.entries(calls as Calls).map(([name, call]) => [
         name,
         (...all: unknown[]) => this.#restarting?.then(() => call(...all)) ?? call(...all),
@@ -150,22 +150,22 @@ class Reloader<Db extends Client> {
   }
 
   /**
-   * Restarts the member if a machine's code may have changed. A second machine with the same name shows that its module was reloaded,
+   * Restarts the member if a module's code may have changed. A second module with the same name shows that its file was reloaded,
    * perhaps because an import changed after the last restart.
    */
-  #onMachine(machine: Machine): void {
-    if (this.#seen.has(machine) || typeof this.#machines !== "string" || isProduction()) return;
-    this.#seen.add(machine);
-    // The calls of the machine reject with the error.
-    if (this.#names.has(machine.name) || !this.#supervisor.hasSameMachines())
+  #onModule(module: Module): void {
+    if (this.#seen.has(module) || typeof this.#modules !== "string" || isProduction()) return;
+    this.#seen.add(module);
+    // The calls of the module reject with the error.
+    if (this.#names.has(module.name) || !this.#supervisor.hasSameModules())
       this.#restart().catch(() => undefined);
-    this.#names.add(machine.name);
+    this.#names.add(module.name);
   }
 
   #restart(): Promise<void> {
-    // Modules that have not run again still have the old machines.
+    // Files that have not run again still have the old modules.
     this.#reads.runsQueries = false;
-    const restart = (): Promise<void> => this.#supervisor.restart(this.#machines);
+    const restart = (): Promise<void> => this.#supervisor.restart(this.#modules);
     const restarting = (this.#restarting?.then(restart, restart) ?? restart()).then(() => {
       if (this.#restarting === restarting) this.#restarting = undefined;
     });
@@ -174,11 +174,11 @@ class Reloader<Db extends Client> {
   }
 }
 
-/** Returns whether `NODE_ENV` is `production`. There, a repeated `embed` call comes from a copy of the same module and stops nothing. */
+/** Returns whether `NODE_ENV` is `production`. There, a repeated `embed` call comes from a copy of the same file and stops nothing. */
 function isProduction(): boolean {
   return process.env["NODE_ENV"] === "production";
 }
 
 function fixedPartOf(options: EmbedOptions): EmbedOptions {
-  return { ...options, machines: undefined, logger: undefined };
+  return { ...options, modules: undefined, logger: undefined };
 }

@@ -40,7 +40,7 @@ export async function serve(
   onRenewable((credentials) => transport.setCredentials(credentials));
   const owner = { name: STORE_NAME, isIdle, files: [USERS] };
   const options = await prepareFolder(settings, owner, logger);
-  const machines = fingerprintOf(settings.machines);
+  const modules = fingerprintOf(settings.modules);
   const path = `/${randomUUID()}`;
   const server = await HealthServer.listen("127.0.0.1:0", path);
   const health = `http://127.0.0.1:${server.port}${path}`;
@@ -48,7 +48,7 @@ export async function serve(
   let endInfo: (() => Promise<void>) | undefined;
   const onStarted = (member: Member, code: Partial<StoreMemberInfo>): void => {
     endInfo = keepMemberInfo(member, settings, logger, (common) => {
-      const info = { ...common, health, machines, ...code };
+      const info = { ...common, health, modules, ...code };
       onInfo(info);
       return info;
     });

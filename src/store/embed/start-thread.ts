@@ -60,10 +60,10 @@ export async function serveInThread(
   newThread: NewThread,
 ): Promise<void> {
   const entry = entryOfThread();
-  const modules = typeof settings.machines === "string" ? [settings.machines, entry] : [entry];
+  const files = typeof settings.modules === "string" ? [settings.modules, entry] : [entry];
   const { port1: port, port2 } = new MessageChannel();
   const resourceLimits = heapLimits(settings.maxHeapBytes);
-  const [tsx, advice] = [tsxFor(modules), heapAdvice(resourceLimits)];
+  const [tsx, advice] = [tsxFor(files), heapAdvice(resourceLimits)];
   const data: ThreadData = { quorateMember: settings, port: port2, entry, tsx, advice };
   const thread = newThread(BOOTSTRAP, {
     eval: true,
@@ -135,21 +135,21 @@ function entryOfThread(): string {
 
 /**
  * Returns the URL of the tsx API if the thread must register tsx. This is the case if the process runs under tsx, whose hooks do not apply
- * to threads (privatenumber/tsx #354). It is also the case if tsx is installed and Node cannot run one of the `modules` by itself.
+ * to threads (privatenumber/tsx #354). It is also the case if tsx is installed and Node cannot run one of the `files` by itself.
  */
-function tsxFor(modules: readonly string[]): string | undefined {
+function tsxFor(files: readonly string[]): string | undefined {
   const flags = flagsOfProcess().preloads;
   const loader = flags.find((flag) => /(?:^|[=/])tsx(?:$|\/(?:esm|dist\/loader\.mjs)$)/.test(flag));
   const stripsTypes = Boolean(Reflect.get(process.features, "typescript"));
-  const isNeeded = !stripsTypes && modules.some((url) => /\.[cm]?ts$/.test(url));
+  const isNeeded = !stripsTypes && files.some((url) => /\.[cm]?ts$/.test(url));
   if (loader === undefined && !isNeeded) return undefined;
   // The command `tsx` names its loader by a URL, because it need not be a dependency of the service.
-  for (const base of [...(loader?.match(/file:.*/) ?? []), ...modules]) {
+  for (const base of [...(loader?.match(/file:.*/) ?? []), ...files]) {
     try {
       const manifest = pathToFileURL(createRequire(base).resolve("tsx/package.json"));
       return new URL("dist/esm/api/index.mjs", manifest).href;
     } catch {
-      // It may be installed next to another module.
+      // It may be installed next to another file.
     }
   }
   return undefined;

@@ -58,9 +58,9 @@ port.on("message", (order: Order) => {
   send();
 });
 
-// The code of a machine can leave a promise behind. If that ended the thread, the client's retries would end one leader after the other.
+// The code of a module can leave a promise behind. If that ended the thread, the client's retries would end one leader after the other.
 process.on("unhandledRejection", (error) => {
-  // While the module of the machines is loaded, the error belongs to the caller of `embed`.
+  // While the file of the modules is loaded, the error belongs to the caller of `embed`.
   if (!hasStarted) throw error;
   log("error", `a promise in the member's thread was rejected, and not awaited: ${inspect(error)}`);
 });
@@ -83,5 +83,5 @@ try {
 }
 isUnread = false;
 send();
-// Ends only this thread. The module of the machines may have timers or connections of its own.
+// Ends only this thread. The file of the modules may have timers or connections of its own.
 process.exit();

@@ -20,7 +20,7 @@ import type { Selection } from "../protocol/changes.ts";
 import type { JobEnd, WorkerId } from "../protocol/jobs.ts";
 import type { KeyOperation } from "../protocol/keys.ts";
 import type { AcquireCommand } from "../protocol/locks.ts";
-import { notYetError, type CallOutcome } from "../protocol/machine-calls.ts";
+import { notYetError, type CallOutcome } from "../protocol/module-calls.ts";
 import { dataIn, isDataText } from "../protocol/plain-data.ts";
 import { fromStored, type PlainValue } from "../protocol/values.ts";
 import { format, isObject } from "../../raft/util/check-options.ts";
@@ -204,16 +204,16 @@ export async function resultOfJob({ client, startPoll }: Context, queue: string,
 }
 
 /**
- * Calls a query or a command of a machine. The server does not know which of the two `name` is, so it first tries a query, which needs no
+ * Calls a query or a command of a module. The server does not know which of the two `name` is, so it first tries a query, which needs no
  * log entry.
  */
-export async function callMachine(
+export async function callModule(
   { store, ids }: Context,
-  machine: string,
+  module: string,
   name: string,
   given: readonly PlainValue[],
 ) {
-  const call = { type: "call", machine, name, arguments: given.map(stored) } as const;
+  const call = { type: "call", module, name, arguments: given.map(stored) } as const;
   // For a command, this attempt fails, which must not appear as an error in a trace.
   const query = await store.tracing
     .detach(() => store.ask(call))
@@ -225,7 +225,7 @@ export async function callMachine(
   const { index, result } = await store.call({ ...call, id: ids.next(), isUntyped: true });
   if (result.status === "ended") return { index, value: valueOf(result.outcome) };
   if (result.status === "again") throw rejection("RAFT_INTERNAL", "the command has not run");
-  const text = `${machine}.${name}: ${result.reason}`;
+  const text = `${module}.${name}: ${result.reason}`;
   if (result.cause === "taken") throw rejection("RAFT_ID_IN_USE", text);
   throw result.cause === "full"
     ? rejection("RAFT_FULL", text)

@@ -8,7 +8,7 @@ const fields = {
   code: text(anyText),
   outcome: choice("rejected", "unknown"),
   message: text(anyText),
-  /** The name and the plain fields of an error that a machine has thrown. */
+  /** The name and the plain fields of an error that a module has thrown. */
   name: maybe(text(anyText)),
   fields: maybe(data),
 };
@@ -28,7 +28,7 @@ export const STATUSES = {
   410: "The lease, the request for a lock or the worker has ended.",
   413: "The request, or the state of a watch, is too large.",
   415: "The content type is not application/json.",
-  422: "The command or query of the machine has failed, and has changed nothing.",
+  422: "The command or query of the module has failed, and has changed nothing.",
   429: "The server, a queue, a lock or a lease is full. The request had no effect.",
   500: "The server has a bug. The request may have taken effect.",
   503: "The cluster is unavailable or refuses the request. The request had no effect.",

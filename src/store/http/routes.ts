@@ -21,7 +21,7 @@ import type { PlainValue } from "../protocol/values.ts";
 import { integer } from "../../raft/util/check-options.ts";
 import {
   acquire,
-  callMachine,
+  callModule,
   claimedJobs,
   clusterOf,
   ended,
@@ -411,14 +411,14 @@ export const ROUTES: Readonly<Record<string, Route>> = {
     },
     run: (given, context) => resultOfJob(context, given.queue, given.id),
   }),
-  "machines/call": route("unsafe", "Calls a command or a query of a machine.", {
+  "modules/call": route("unsafe", "Calls a command or a query of a module.", {
     request: {
-      machine: text(commands.call.fields.machine),
+      module: text(commands.call.fields.module),
       name: text(commands.call.fields.name),
       arguments: maybe(list<PlainValue>(data)),
     },
     answer: { index, value: maybe(data) },
-    run: (given, context) => callMachine(context, given.machine, given.name, given.arguments ?? []),
+    run: (given, context) => callModule(context, given.module, given.name, given.arguments ?? []),
   }),
   "workers/start": route("safe", "Registers a worker, or changes its concurrency.", {
     request: { ...requestId, queue, concurrency: maybe(whole(commands.work.fields.concurrency)) },

@@ -25,18 +25,18 @@ import { STORE_BOUNDS, type StoreBounds } from "../protocol/bounds.ts";
 import { StoreMachine, type StoreQuery } from "./state-machine.ts";
 import { callsIn, canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
 import type { StoreResult } from "../protocol/commands.ts";
-import { AGAIN } from "../protocol/machine-calls.ts";
-import { machineRule, type Machine } from "../protocol/define-machine.ts";
+import { AGAIN } from "../protocol/module-calls.ts";
+import { moduleRule, type Module } from "../protocol/define-module.ts";
 import { unpackQuery } from "../protocol/queries.ts";
 import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
 import { Broadcasts, notLeading } from "./broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
-import { CallCounts } from "./machines/call-counts.ts";
-import { CommandRunner } from "./machines/command-runner.ts";
+import { CallCounts } from "./modules/call-counts.ts";
+import { CommandRunner } from "./modules/command-runner.ts";
 import { IndexSteps } from "./releases/index-steps.ts";
-import type { CheckQuery, Runner } from "./machines/context.ts";
-import { queryFor, QueryRunner } from "./machines/query-runner.ts";
-import { runWithTimeLimit, TimeLimit, type RunCommands } from "./machines/time-limit.ts";
+import type { CheckQuery, Runner } from "./modules/context.ts";
+import { queryFor, QueryRunner } from "./modules/query-runner.ts";
+import { runWithTimeLimit, TimeLimit, type RunCommands } from "./modules/time-limit.ts";
 import { MirrorSource } from "./mirror-source.ts";
 import { describeFormat } from "./raise-format-version.ts";
 import { OwnRelease } from "./releases/own-release.ts";
@@ -50,10 +50,10 @@ export interface StoreOptions extends ServerOptions {
    * use different kinds of tables.
    */
   readonly tables?: Tables | undefined;
-  /** The machines (from `defineMachine`) that this member can run. Members can have different machines, for example during a deployment. */
-  readonly machines?: readonly Machine[] | undefined;
+  /** The modules (from `defineModule`) that this member can run. Members can have different modules, for example during a deployment. */
+  readonly modules?: readonly Module[] | undefined;
   /**
-   * Time in milliseconds after which a command or a query of a machine is interrupted, up to 60,000. Default 200. The member does nothing else
+   * Time in milliseconds after which a command or a query of a module is interrupted, up to 60,000. Default 200. The member does nothing else
    * in this time, so keep it below half of `electionTimeoutMs`. A command that takes more than 100 ms can cause an election, unless you
    * raise `leaderGraceMs`.
    */
@@ -77,7 +77,7 @@ export interface StoreOptions extends ServerOptions {
 
 const rules = {
   ...serverRules,
-  machines: arrayOf(machineRule),
+  modules: arrayOf(moduleRule),
   commandTimeoutMs: integer(1, 60_000),
   watchHistoryBytes: integer(2 ** 20, 2 ** 30),
   runCommands: anyFunction,
@@ -108,7 +108,7 @@ export function storeOfBuild(
 ): StoreParts {
   checkOptions(options, rules);
   const {
-    machines = [],
+    modules = [],
     commandTimeoutMs = 200,
     runCommands = runWithTimeLimit,
     checkQuery,
@@ -117,15 +117,15 @@ export function storeOfBuild(
   } = options;
   const { tables = memoryTables(), clock = systemClock } = server;
   const bounds = historyBytes === undefined ? limits : { ...limits, historyBytes };
-  const byName = new Map(machines.map((each) => [each.name, each]));
-  const names = [...new Set(machines)].map(({ name }) => name);
-  throwIfInvalid(duplicatesIn("machines", names));
+  const byName = new Map(modules.map((each) => [each.name, each]));
+  const names = [...new Set(modules)].map(({ name }) => name);
+  throwIfInvalid(duplicatesIn("modules", names));
   const timeLimit = new TimeLimit(clock, commandTimeoutMs, runCommands);
   const machine = new StoreMachine(tables, { formatVersion, clock, bounds });
   const own = new OwnRelease([...byName.values()], machine.releases, clock);
   const rollout = new Rollout(own, machine);
   const indexes = new IndexSteps(rollout, machine, bounds.unusedIndexMs);
-  const code = { machines: byName, clock, timeLimit, rollout, bounds, checkQuery };
+  const code = { modules: byName, clock, timeLimit, rollout, bounds, checkQuery };
   const migrations = new MigrationSteps(code, machine.releases, machine.indexes);
   machine.keptIndexes = own.keptIndexes;
   machine.rollout = rollout;

@@ -1,12 +1,12 @@
-/** The member's side of the queries in the caller's thread (`machines/caller-queries.ts`). */
+/** The member's side of the queries in the caller's thread (`modules/caller-queries.ts`). */
 
 import type { MirrorUpdate, TableFeed, Tables } from "../../raft/interfaces/tables.ts";
-import type { Machine } from "../protocol/define-machine.ts";
+import type { Module } from "../protocol/define-module.ts";
 import { callName, type ReleaseRecord } from "../protocol/releases.ts";
 import type { Board, MirrorMessage } from "../protocol/shared-memory.ts";
 import { ENTRIES_TABLE, ROWS_TABLE, type Index } from "../state/indexes.ts";
 import type { Keys } from "../state/keys.ts";
-import type { CallCounts } from "./machines/call-counts.ts";
+import type { CallCounts } from "./modules/call-counts.ts";
 
 /** Passes a message of the client in the same process to the state machine. Other clients cannot send this query. */
 export interface MirrorQuery {
@@ -37,7 +37,7 @@ export interface Setup {
 
 interface Parts {
   readonly tables: Tables;
-  readonly machines: ReadonlyMap<string, Machine>;
+  readonly modules: ReadonlyMap<string, Module>;
   readonly commandTimeoutMs: number;
   readonly isHeld: () => boolean;
   readonly countsOf: (member: string) => CallCounts;
@@ -53,8 +53,8 @@ export class MirrorSource {
 
   constructor(parts: Parts) {
     this.#parts = parts;
-    const names = [...parts.machines].flatMap(([machine, { queries }]) =>
-      Object.keys(queries).map((name) => callName({ machine, name })),
+    const names = [...parts.modules].flatMap(([module, { queries }]) =>
+      Object.keys(queries).map((name) => callName({ module, name })),
     );
     this.#queries = new Set(names);
   }
@@ -65,7 +65,7 @@ export class MirrorSource {
     keys: Keys,
     known: Pick<MirrorAnswer, "overdue" | "pace">,
   ): MirrorAnswer | undefined {
-    const { tables, machines, commandTimeoutMs, isHeld, countsOf } = this.#parts;
+    const { tables, modules, commandTimeoutMs, isHeld, countsOf } = this.#parts;
     if (message.type === "damage") this.#feed?.onDamage(message.text, message.writes);
     if (message.type === "counts") {
       const counts = countsOf(member);
@@ -73,8 +73,8 @@ export class MirrorSource {
       counts.publish();
     }
     if (message.type !== "update") return undefined;
-    const isOfMachine = (key: string): boolean => machines.has(key.slice(0, key.indexOf("/")));
-    this.#feed ??= tables.feed?.([ROWS_TABLE, ENTRIES_TABLE], isOfMachine, (writes) =>
+    const isOfModule = (key: string): boolean => modules.has(key.slice(0, key.indexOf("/")));
+    this.#feed ??= tables.feed?.([ROWS_TABLE, ENTRIES_TABLE], isOfModule, (writes) =>
       board.postWrites(writes),
     );
     const update = this.#feed?.take(message.after, message.isRare);

@@ -324,8 +324,8 @@ export class Metrics {
     return CALL_METRICS.map(([field, title, help]) => {
       const metric = new Metric("counter", title, help);
       for (const [member, counts] of this.#calls)
-        for (const { kind, machine, name, [field]: value } of counts)
-          metric.set({ member, kind, machine, name }, field === "ms" ? value / 1000 : value);
+        for (const { kind, module, name, [field]: value } of counts)
+          metric.set({ member, kind, module, name }, field === "ms" ? value / 1000 : value);
       return metric;
     });
   }

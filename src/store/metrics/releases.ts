@@ -28,10 +28,9 @@ export async function readReleaseMetrics(member: Pick<RaftNode, "read">): Promis
     "quorate_migration_failed_rows",
     "Rows whose migration has failed.",
   );
-  for (const { machine, table, name, state, rows, failedRows } of (
-    await ask({ type: "migrations" })
-  ).migrations) {
-    const labels = { table: `${machine}.${table}`, migration: name };
+  for (const { module, table, name, state, rows, failedRows } of (await ask({ type: "migrations" }))
+    .migrations) {
+    const labels = { table: `${module}.${table}`, migration: name };
     if (state === "running") passed.set(labels, rows);
     failed.set(labels, failedRows);
   }

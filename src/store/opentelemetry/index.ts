@@ -159,7 +159,7 @@ function describe(request: Request): Description {
     const more = { "quorate.signal.name": request.name };
     return messaging("signal", PRODUCER, request.queue, request.job, more);
   }
-  const procedure = request.type === "call" ? `${request.machine}.${request.name}` : undefined;
+  const procedure = request.type === "call" ? `${request.module}.${request.name}` : undefined;
   const name = procedure && (isCommandCall(request) ? "command" : "query");
   const attributes = {
     "db.system.name": "quorate",

@@ -5,7 +5,7 @@
  * the gap. If clocks are set back, a repeated local time occurs only the first time. Schedules that run in every hour follow the real time
  * instead: they also run in a repeated hour, and lose nothing when an hour is skipped.
  *
- * Time zone data differs between versions of Node. So members must not use this module when they apply a command.
+ * Time zone data differs between versions of Node. So members must not use this file when they apply a command.
  */
 
 import { format, must, throwIfInvalid, type Rule } from "../../raft/util/check-options.ts";

@@ -1,4 +1,4 @@
-/** Converts the fields of an error that a machine has thrown to plain data, and back. */
+/** Converts the fields of an error that a module has thrown to plain data, and back. */
 
 import { isError } from "../../raft/errors.ts";
 import { isObject, objectFrom, putField } from "../../raft/util/check-options.ts";

@@ -3,10 +3,10 @@
 import { channel } from "node:diagnostics_channel";
 import type { EventChannel } from "../../raft/util/diagnostics-channels.ts";
 
-/** The running totals of a command or a query of a machine. `ms` is the time for which its code has run. */
+/** The running totals of a command or a query of a module. `ms` is the time for which its code has run. */
 export interface CallCount extends Record<"calls" | "errors" | "conflicts" | "ms", number> {
   readonly kind: "command" | "query";
-  readonly machine: string;
+  readonly module: string;
   readonly name: string;
 }
 

@@ -48,7 +48,7 @@ export const definitionRules = {
 /** An index in the definition of a table. */
 export type IndexDefinition = Fields<typeof definitionRules>;
 
-const targetRules = { machine: nameRule, table: nameRule, ...definitionRules };
+const targetRules = { module: nameRule, table: nameRule, ...definitionRules };
 
 /** An index with its table. Its name is no part of its identity. */
 export type IndexTarget = Fields<typeof targetRules>;
@@ -127,7 +127,7 @@ export type AnswerOfIndexes =
 
 /** An index that the cluster has, with the progress of its build. */
 export interface IndexInfo {
-  readonly machine: string;
+  readonly module: string;
   readonly table: string;
   /** The name under which the index was last declared. */
   readonly name: string;
@@ -169,12 +169,12 @@ export function identityOf(index: IndexTarget): string {
 }
 
 /** Returns the prefix of the rows of an index. */
-export function prefixOf({ machine, table }: Pick<IndexTarget, "machine" | "table">): string {
-  return `${machine}/${table}/`;
+export function prefixOf({ module, table }: Pick<IndexTarget, "module" | "table">): string {
+  return `${module}/${table}/`;
 }
 
 export function isSameIndex(left: IndexTarget, right: IndexTarget): boolean {
-  const isSameTable = left.machine === right.machine && left.table === right.table;
+  const isSameTable = left.module === right.module && left.table === right.table;
   if (!isSameTable || left.kind !== right.kind) return false;
   const { length } = left.fields;
   return (
@@ -289,8 +289,8 @@ export function isComplete(index: IndexInfo | undefined): boolean {
   return index?.state === "ready" && !index.awaitsMigration;
 }
 
-export function labelOf({ machine, table, name }: IndexTarget): string {
-  return `${machine}.${table}.${name}`;
+export function labelOf({ module, table, name }: IndexTarget): string {
+  return `${module}.${table}.${name}`;
 }
 
 /** Says that the last migration of some code is not `begun`, which is the last one of the table. */
@@ -336,7 +336,7 @@ function entryRangeOf(index: IndexTarget, options: IndexRangeOptions): EntryRang
 
 /** A cursor begins with a checksum that ties it to its range. That only finds mistakes, but a forged cursor is only another position. */
 function cursorOf(index: IndexTarget, equal: string, position: string): string {
-  const all = [index.machine, index.table, index.kind, index.fields, equal, position];
+  const all = [index.module, index.table, index.kind, index.fields, equal, position];
   return hexOf(crc32(JSON.stringify(all))) + Buffer.from(position).toString("base64url");
 }
 

@@ -15,7 +15,7 @@ import { jobQueries, type AnswerOfJobs } from "./jobs.ts";
 import { keyQueries } from "./keys.ts";
 import { leaseQueries, type AnswerOfLeases } from "./leases.ts";
 import { lockQueries, type AnswerOfLocks } from "./locks.ts";
-import { machineQueries, type CallAnswer } from "./machine-calls.ts";
+import { moduleQueries, type CallAnswer } from "./module-calls.ts";
 import { releaseQueries, type AnswerOfMigrations, type AnswerOfReleases } from "./releases.ts";
 import type { KeyAnswer } from "./results.ts";
 import { copyOf, keyFrom, type StoredValue } from "./values.ts";
@@ -29,7 +29,7 @@ export const queries = {
   ...lockQueries,
   ...jobQueries,
   ...changeQueries,
-  ...machineQueries,
+  ...moduleQueries,
   ...releaseQueries,
   ...indexQueries,
   ...broadcastQueries,
@@ -60,7 +60,7 @@ export type MachineAnswer =
   | { readonly type: "queue-sizes"; readonly sizes: readonly SizeInfo[] }
   | { readonly type: "call-counts"; readonly counts: readonly CallCount[] };
 
-/** The size of a table, an index, a queue, or of keys outside of machines. */
+/** The size of a table, an index, a queue, or of keys outside of modules. */
 export interface SizeInfo {
   /** An undeclared table has rows, but the active release lacks it. */
   readonly kind: "table" | "undeclared table" | "index" | "queue" | "keys";

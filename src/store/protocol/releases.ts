@@ -14,7 +14,7 @@ import type { Accepted } from "../../raft/codec/rules.ts";
 import { oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { command, OF_LEADER, resultOf } from "./declarations.ts";
 import { declarationsRule, nameRule, prefixOf, targetsRule, type IndexTarget } from "./indexes.ts";
-import { indexesOf, tablesIn, type Machine } from "./define-machine.ts";
+import { indexesOf, tablesIn, type Module } from "./define-module.ts";
 import type { Bare } from "./results.ts";
 import { keyFrom, textUpTo, valueFrom } from "./values.ts";
 import { MAX_RANGE_LIMIT } from "./keys.ts";
@@ -25,7 +25,7 @@ export const releaseIdRule = textUpTo(16);
 export const releaseRule = fields({
   /** The beginning of a hash of all other fields. */
   id: releaseIdRule,
-  machines: arrayOf(fields({ name: nameRule, version: anyText })),
+  modules: arrayOf(fields({ name: nameRule, version: anyText })),
   /** The names have the form of `callName`. */
   commands: arrayOf(anyText),
   queries: arrayOf(anyText),
@@ -155,8 +155,8 @@ export interface ReleaseInfo {
   /** A hash of the names in the code, of its indexes and of its versions. */
   readonly id: string;
   readonly isActive: boolean;
-  /** The `version` of a machine is `""` if it declares none. */
-  readonly machines: readonly { readonly name: string; readonly version: string }[];
+  /** The `version` of a module is `""` if it declares none. */
+  readonly modules: readonly { readonly name: string; readonly version: string }[];
   /** The differences to the active release, such as `"adds the command shop.refund"`. */
   readonly changes: readonly string[];
   readonly instances: readonly {
@@ -169,7 +169,7 @@ export interface ReleaseInfo {
 
 /** A migration that has begun, with the progress of the pass that rewrites the old rows. */
 export interface MigrationInfo {
-  readonly machine: string;
+  readonly module: string;
   /** The name under which the table is stored. */
   readonly table: string;
   readonly name: string;
@@ -193,14 +193,14 @@ export interface AnswerOfReleases {
   readonly releases: readonly ReleaseInfo[];
 }
 
-/** Returns the release of some machines. The order of their declarations does not count, except for that of migrations. */
-export function releaseOf(machines: readonly Machine[]): Release {
-  const listOf = <Item>(itemsOf: (machine: Machine) => readonly Item[]): Item[] =>
-    machines.flatMap(itemsOf).toSorted((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
+/** Returns the release of some modules. The order of their declarations does not count, except for that of migrations. */
+export function releaseOf(modules: readonly Module[]): Release {
+  const listOf = <Item>(itemsOf: (module: Module) => readonly Item[]): Item[] =>
+    modules.flatMap(itemsOf).toSorted((a, b) => (JSON.stringify(a) < JSON.stringify(b) ? -1 : 1));
   const callsOf = (kind: "commands" | "queries"): string[] =>
-    listOf((each) => Object.keys(each[kind]).map((name) => callName({ machine: each.name, name })));
+    listOf((each) => Object.keys(each[kind]).map((name) => callName({ module: each.name, name })));
   const parts = {
-    machines: listOf(({ name, version = "" }) => [{ name, version }]),
+    modules: listOf(({ name, version = "" }) => [{ name, version }]),
     commands: callsOf("commands"),
     queries: callsOf("queries"),
     tables: listOf(tablesOf),
@@ -210,9 +210,9 @@ export function releaseOf(machines: readonly Machine[]): Release {
   return { id, ...parts };
 }
 
-/** Joins the names of a machine and of a command or a query. Both can contain dots. */
-export function callName(call: { readonly machine: string; readonly name: string }): string {
-  return `${call.machine}/${call.name}`;
+/** Joins the names of a module and of a command or a query. Both can contain dots. */
+export function callName(call: { readonly module: string; readonly name: string }): string {
+  return `${call.module}/${call.name}`;
 }
 
 /** Returns the name of a table for people. */
@@ -256,27 +256,23 @@ export function hasRowsOf(
 /** The release of a worker: its id, and its `migrationMarkOf`. */
 export type WorkerRelease = Readonly<Record<"id" | "migrations", string>>;
 
-/** Returns a short text with a checksum of the migrations of each machine, such as "billing/0 shop/81726354". */
-export function migrationMarkOf({ machines, tables }: Release): string {
+/** Returns a short text with a checksum of the migrations of each module, such as "billing/0 shop/81726354". */
+export function migrationMarkOf({ modules, tables }: Release): string {
   const migrationsOf = (name: string) =>
     tables.flatMap(({ prefix, migrations }) => (prefix.startsWith(`${name}/`) ? migrations : []));
-  return machines.map(({ name }) => `${name}/${crc32(migrationsOf(name).join())}`).join(" ");
+  return modules.map(({ name }) => `${name}/${crc32(migrationsOf(name).join())}`).join(" ");
 }
 
 /** Returns whether this code may answer a query: it can read all rows, and the active release has no other version of the query. */
-export function mayAnswer(
-  { active, begun }: ReleaseRecord,
-  machine: Machine,
-  name: string,
-): boolean {
-  if (begun.length > 0 && missingIn(tablesOf(machine), begun) !== undefined) return false;
-  const { version = "" } = active?.machines.find((each) => each.name === machine.name) ?? {};
-  if (version === (machine.version ?? "")) return true;
-  return active?.queries.includes(callName({ machine: machine.name, name })) === false;
+export function mayAnswer({ active, begun }: ReleaseRecord, module: Module, name: string): boolean {
+  if (begun.length > 0 && missingIn(tablesOf(module), begun) !== undefined) return false;
+  const { version = "" } = active?.modules.find((each) => each.name === module.name) ?? {};
+  if (version === (module.version ?? "")) return true;
+  return active?.queries.includes(callName({ module: module.name, name })) === false;
 }
 
-function tablesOf(machine: Machine): Release["tables"] {
-  return tablesIn(machine).map(({ prefix, migrations }) => ({
+function tablesOf(module: Module): Release["tables"] {
+  return tablesIn(module).map(({ prefix, migrations }) => ({
     prefix,
     migrations: migrations.map((each) => each.name),
   }));

@@ -13,7 +13,7 @@ export const MAX_TRANSACTION_ITEMS = 1024;
 
 /**
  * Maximum total length of the existing values of the keys that a transaction reads or writes, in bytes or characters. The same limit
- * applies to the command of a machine and to the writes of a job.
+ * applies to the command of a module and to the writes of a job.
  */
 export const MAX_TOUCHED_LENGTH: number = 16 * 2 ** 20;
 

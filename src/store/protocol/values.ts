@@ -144,7 +144,7 @@ export function endOfPrefix(prefix: string): string {
   return prefix.padEnd(MAX_KEY_LENGTH + 1, "\uffff");
 }
 
-/** Returns a key up to its second slash: the prefix of a machine's table, or the id of an index. Returns "" for other keys. */
+/** Returns a key up to its second slash: the prefix of a module's table, or the id of an index. Returns "" for other keys. */
 export function prefixIn(key: string): string {
   return key.slice(0, key.indexOf("/", key.indexOf("/") + 1) + 1);
 }

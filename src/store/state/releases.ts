@@ -11,7 +11,7 @@ import { lastPassed } from "../protocol/rows.ts";
 import { prefixIn } from "../protocol/values.ts";
 
 /** The progress of a migration. The pass of a table's last migration also does the work of the earlier ones. */
-export interface Pass extends Omit<MigrationInfo, "machine" | "table"> {
+export interface Pass extends Omit<MigrationInfo, "module" | "table"> {
   readonly prefix: string;
   /** The first key that the pass has not reached. Missing at its end. */
   readonly next?: string | undefined;
@@ -126,11 +126,11 @@ export class Releases {
       this.wanted.delete(this.wanted.values().next().value ?? key);
   }
 
-  /** Returns whether code with this `migrationMarkOf` has the migrations of the active release, in the machines that both have. */
+  /** Returns whether code with this `migrationMarkOf` has the migrations of the active release, in the modules that both have. */
   fits(mark: string): boolean {
     return mark.split(" ").every((own) => {
-      const machine = own.slice(0, own.indexOf("/") + 1);
-      return (this.#marks.find((each) => each.startsWith(machine)) ?? own) === own;
+      const module = own.slice(0, own.indexOf("/") + 1);
+      return (this.#marks.find((each) => each.startsWith(module)) ?? own) === own;
     });
   }
 
@@ -163,10 +163,10 @@ export class Releases {
   /** Lists the migrations, without the failed rows that were overwritten or deleted since. */
   list(get: (key: string) => VersionedValue | undefined): readonly MigrationInfo[] {
     return this.passes.map(({ prefix, name, state, rows, ...pass }) => {
-      const [machine = "", table = ""] = prefix.split("/");
+      const [module = "", table = ""] = prefix.split("/");
       const failures = pass.failures.filter(({ key }) => this.isOld(prefix, get(prefix + key)));
       const failedRows = pass.failedRows - pass.failures.length + failures.length;
-      return { machine, table, name, state, rows, failedRows, failures };
+      return { module, table, name, state, rows, failedRows, failures };
     });
   }
 

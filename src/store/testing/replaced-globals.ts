@@ -1,4 +1,4 @@
-/** Gives the commands of machines the time and the randomness of a test, and finds queries that depend on such things. */
+/** Gives the commands of modules the time and the randomness of a test, and finds queries that depend on such things. */
 
 /* oxlint-disable no-restricted-properties -- This file injects the randomness. */
 
@@ -7,8 +7,8 @@ import { syncBuiltinESMExports } from "node:module";
 import { isDeepStrictEqual } from "node:util";
 import { rejection } from "../../raft/errors.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
-import type { CheckQuery } from "../member/machines/context.ts";
-import { thrown } from "../member/machines/outcomes.ts";
+import type { CheckQuery } from "../member/modules/context.ts";
+import { thrown } from "../member/modules/outcomes.ts";
 
 /** The second run of a query is 400 days, an hour, a minute and a second later, so that each part of the date differs. */
 const LATER_MS = 400 * 86_400_000 + 3_661_001;
@@ -43,26 +43,26 @@ export function withTimeAndRandom(now: () => number, random: () => number, run: 
 
 /** Runs each query that returns a second time, with another clock. If the answers differ, reports this and fails the call. */
 export function askingTwice(report?: (text: string) => void): CheckQuery {
-  return async (machine, name, ask) => {
-    const first = await ask(machine);
+  return async (module, name, ask) => {
+    const first = await ask(module);
     if (first instanceof Wait || first.type !== "returned") return first;
-    const later = (...given: Parameters<(typeof machine.queries)[string]>): unknown => {
+    const later = (...given: Parameters<(typeof module.queries)[string]>): unknown => {
       // oxlint-disable-next-line no-restricted-globals -- This is the clock that the first run has seen.
       const now = Date.now() + LATER_MS;
       const restore = replaceClocks(() => () => now);
       try {
-        return machine.queries[name]?.(...given);
+        return module.queries[name]?.(...given);
       } finally {
         restore();
       }
     };
-    const second = await ask({ ...machine, queries: { [name]: later } });
+    const second = await ask({ ...module, queries: { [name]: later } });
     if (second instanceof Wait || second.type === "not-yet") return second;
     // A time limit or the end of the caller says nothing about the query.
     const wasStopped =
       second.type === "thrown" && ["RaftError", "AbortError"].includes(second.name);
     if (wasStopped || isDeepStrictEqual(first, second)) return first;
-    const text = `${machine.name}.${name} gave two answers for the same arguments and tables: pass the time, random numbers and all other input as arguments`;
+    const text = `${module.name}.${name} gave two answers for the same arguments and tables: pass the time, random numbers and all other input as arguments`;
     report?.(text);
     return thrown(rejection("RAFT_QUERY_FAILED", text));
   };

@@ -11,8 +11,8 @@ import { ClientLeases, type GrantLeaseOptions, type Lease } from "../client/leas
 import { STORE_NAME, type StoreCommand } from "../protocol/commands.ts";
 import { leaseTtlRule, MAX_LEASE_TTL_MS } from "../protocol/leases.ts";
 import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
-import type { Machine } from "../protocol/define-machine.ts";
-import { runWithTimeLimit, type RunCommands } from "../member/machines/time-limit.ts";
+import type { Module } from "../protocol/define-module.ts";
+import { runWithTimeLimit, type RunCommands } from "../member/modules/time-limit.ts";
 import type { StoreOptions } from "../member/kv-store.ts";
 import {
   anything,
@@ -30,10 +30,10 @@ import { MEMBERS, TestMembers } from "./test-members.ts";
 /** Options for `testCluster`. */
 export interface TestClusterOptions extends Pick<StoreOptions, "commandTimeoutMs"> {
   /**
-   * The machines that the members run. While a command runs, `Date`, `Temporal.Now` and `randomUUIDv7` have the time of the cluster, and
+   * The modules that the members run. While a command runs, `Date`, `Temporal.Now` and `randomUUIDv7` have the time of the cluster, and
    * `Math.random` returns the same numbers in each run of the test.
    */
-  readonly machines?: readonly Machine[] | undefined;
+  readonly modules?: readonly Module[] | undefined;
   /** The date at which the cluster starts, for tests of schedules. Default: the current one. */
   readonly now?: Date | undefined;
   /**
@@ -59,12 +59,12 @@ export interface TestCluster extends Client {
    */
   killLeader(): Promise<void>;
   /**
-   * Restarts the members one after the other with these machines, like `killLeader`. `members` (1 to 3) limits how many are restarted,
-   * always starting with the same member. `members: 1` is a canary, and with `members: 2` a release usually becomes active. To roll back, deploy the former machines. Rejects with
+   * Restarts the members one after the other with these modules, like `killLeader`. `members` (1 to 3) limits how many are restarted,
+   * always starting with the same member. `members: 1` is a canary, and with `members: 2` a release usually becomes active. To roll back, deploy the former modules. Rejects with
    * `RAFT_INVALID_OPTION`. If a member is held, it halts like a platform, and rejects with `RAFT_OTHER_RELEASE` and the findings. The check of
    * a default takes a second for each member.
    */
-  deploy(machines: readonly Machine[], options?: { readonly members?: number }): Promise<void>;
+  deploy(modules: readonly Module[], options?: { readonly members?: number }): Promise<void>;
   /** Returns another client, which acts as another instance of your service. */
   connect(): TestInstance;
 }
@@ -90,7 +90,7 @@ const TIMED_OUT = "ERR_SCRIPT_EXECUTION_TIMEOUT";
 
 const rules: Rules<keyof TestClusterOptions> = {
   // The store checks these two.
-  machines: anything,
+  modules: anything,
   commandTimeoutMs: anything,
   now: must("a Date after 1970", (value) => isDate(value) && value.getTime() >= 0),
   handlerWaitMs: integer(0, HOUR_MS),
@@ -100,7 +100,7 @@ const rules: Rules<keyof TestClusterOptions> = {
  * Starts three members in memory, and resolves with a client. They use no ports, files or timers.
  *
  * ```ts
- * await using db = await testCluster({ machines: [seats] });
+ * await using db = await testCluster({ modules: [seats] });
  * await db.use(seats).reserve("A1", "ann");
  * await db.killLeader();
  * await db.advance(600_000);
@@ -131,10 +131,10 @@ class World {
   #lastControl: Promise<unknown> = Promise.resolve();
   #isClosed = false;
 
-  constructor({ machines, commandTimeoutMs, handlerWaitMs = 1000 }: TestClusterOptions) {
+  constructor({ modules, commandTimeoutMs, handlerWaitMs = 1000 }: TestClusterOptions) {
     const runCommands = commandRunner(() => this.loop.wallTime);
     this.members = new TestMembers(this.loop, this.random, {
-      machines,
+      modules,
       commandTimeoutMs,
       runCommands,
       checkQuery: askingTwice(),
@@ -293,12 +293,12 @@ class Controls extends Instance implements TestCluster {
   }
 
   async deploy(
-    machines: readonly Machine[],
+    modules: readonly Module[],
     options: { readonly members?: number } = {},
   ): Promise<void> {
     checkOptions(options, { members: integer(1, MEMBERS.length) });
     const { members = MEMBERS.length } = options;
-    await this.#world.control(() => this.#world.members.deploy(machines, members));
+    await this.#world.control(() => this.#world.members.deploy(modules, members));
   }
 
   connect(): TestInstance {

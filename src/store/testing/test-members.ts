@@ -50,8 +50,8 @@ export class TestMembers {
   readonly #loop: TestLoop;
   readonly #random: () => number;
   readonly #store: StoreOptions;
-  /** The machines of the members that `deploy` has restarted. */
-  readonly #deployed = new Map<string, StoreOptions["machines"]>();
+  /** The modules of the members that `deploy` has restarted. */
+  readonly #deployed = new Map<string, StoreOptions["modules"]>();
   readonly #running = new Set<Member>();
   /** The last commit index for which the leader was asked to send heartbeats. */
   #announced = 0;
@@ -81,18 +81,18 @@ export class TestMembers {
     await this.#restart(this.#leader ?? (await this.#elect()));
   }
 
-  async deploy(machines: StoreOptions["machines"], count: number): Promise<void> {
-    // Invalid machines must stop no member.
-    kvStore({ machines });
+  async deploy(modules: StoreOptions["modules"], count: number): Promise<void> {
+    // Invalid modules must stop no member.
+    kvStore({ modules });
     const wanted = MEMBERS.slice(0, count);
     // A canary keeps running when its rollout goes on, but no rollout gets past a held member.
     const whyHeld = (id: string) =>
       [...this.#running].find(({ node }) => node.id === id)?.own?.waitingFor;
     const others = wanted.filter(
-      ({ id }) => !isDeepStrictEqual(this.#deployed.get(id), machines) || whyHeld(id) !== undefined,
+      ({ id }) => !isDeepStrictEqual(this.#deployed.get(id), modules) || whyHeld(id) !== undefined,
     );
     for (const { id } of others.length > 0 ? others : wanted) {
-      this.#deployed.set(id, machines);
+      this.#deployed.set(id, modules);
       const member = [...this.#running].find(({ node }) => node.id === id);
       if (member !== undefined) await this.#restart(member);
       const why = whyHeld(id);
@@ -157,7 +157,7 @@ export class TestMembers {
     const agenda = new Agenda();
     const store = kvStore({
       ...this.#store,
-      machines: this.#deployed.get(id) ?? this.#store.machines,
+      modules: this.#deployed.get(id) ?? this.#store.modules,
       clock: storeClock,
       tables: agenda.tables,
       sessionTimeoutMs: Number.MAX_SAFE_INTEGER,

@@ -22,7 +22,7 @@ export async function swapsIn(
     .map((each, at) => ({
       ...each,
       id: `${at}/`,
-      prefix: `${each.machine}/${each.table}/`,
+      prefix: `${each.module}/${each.table}/`,
       next: "",
     }));
   if (indexes.length === 0) return new Set();

@@ -25,7 +25,7 @@ import type { PlainValue } from "../../store/protocol/values.ts";
 import { swapsIn } from "./import-conflicts.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
-import { tablesIn, type Machine } from "../../store/protocol/define-machine.ts";
+import { tablesIn, type Module } from "../../store/protocol/define-module.ts";
 import { inspectRow, lastMigrationOf, passedIfOld } from "../../store/protocol/rows.ts";
 import type { RowType } from "../../store/protocol/rows.ts";
 
@@ -35,8 +35,8 @@ export interface ImportOptions {
   readonly overwrite?: boolean | undefined;
   /** Whether dead letters are added as waiting jobs, except those that a later job has replaced. Default false. */
   readonly redrive?: boolean | undefined;
-  /** The machines whose migrations the import runs on older rows. Without them, each row must have passed the same migrations as its table. */
-  readonly machines?: readonly Machine[] | undefined;
+  /** The modules whose migrations the import runs on older rows. Without them, each row must have passed the same migrations as its table. */
+  readonly modules?: readonly Module[] | undefined;
   /** Called after each batch with the number of the batch's last line and the total number of lines. */
   readonly onProgress?: ((line: number, lines: number) => void) | undefined;
 }
@@ -88,9 +88,9 @@ interface Item {
 export async function importFile(
   db: Client,
   path: string,
-  { overwrite = false, redrive = false, machines = [], onProgress }: ImportOptions = {},
+  { overwrite = false, redrive = false, modules = [], onProgress }: ImportOptions = {},
 ): Promise<ImportCounts> {
-  const { header, lines, samples } = await checkFile(path, machines);
+  const { header, lines, samples } = await checkFile(path, modules);
   // This comes first, because it has a time limit if the cluster does not answer.
   const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
   await checkMigrations(db, samples);
@@ -103,7 +103,7 @@ export async function importFile(
     repeated: 0,
     deadLetters: 0,
   };
-  const job = { db, machines, overwrite, counts, name: `_import/${await hashOf(path)}` };
+  const job = { db, modules, overwrite, counts, name: `_import/${await hashOf(path)}` };
   const swaps = await swapsIn(db, keysToWrite(job, path), overwrite);
   if (swaps.size > MAX_TRANSACTION_ITEMS) throw tooManySwaps();
   await raiseTokens(db, header);
@@ -112,7 +112,7 @@ export async function importFile(
     let [batch, bytes] = [[] as Item[], 0];
     for await (const line of linesIn(path)) {
       if (line.type === "skipped") continue;
-      const item = itemOf(line, machines);
+      const item = itemOf(line, modules);
       const isFull = batch.length === MAX_BATCH_ITEMS || bytes > MAX_BATCH_BYTES;
       if (batch.length > 0 && (isFull || item?.kind !== batch[0]?.kind)) {
         await write(job, batch);
@@ -142,7 +142,7 @@ export async function importFile(
 }
 
 /** Returns the fields of the header, the number of the last line, and one line for each shape of rows. */
-async function checkFile(path: string, machines: readonly Machine[]) {
+async function checkFile(path: string, modules: readonly Module[]) {
   const samples = new Map<string, Sample>();
   const failed = { count: 0, lines: [] as number[], first: "" };
   let [header, last] = [undefined as Line | undefined, undefined as Line | undefined];
@@ -153,7 +153,7 @@ async function checkFile(path: string, machines: readonly Machine[]) {
       if (line === header) checkHeader(line);
       else if (line.type === "schedule") encodeCommand(scheduleCommand(...scheduleIn(line)));
       else if (line.type !== "end" && line.type !== "skipped") {
-        const item = itemOf(line, machines);
+        const item = itemOf(line, modules);
         if (item === undefined)
           throw new TypeError(
             `type must be key, job, dead-letter or schedule, not ${format(line.type)}`,
@@ -185,14 +185,14 @@ async function checkFile(path: string, machines: readonly Machine[]) {
 
 async function checkMigrations(db: Client, samples: Iterable<Sample>): Promise<void> {
   const begun = await db.listMigrations();
-  const last = new Map(begun.map(({ machine, table, name }) => [`${machine}/${table}/`, name]));
+  const last = new Map(begun.map(({ module, table, name }) => [`${module}/${table}/`, name]));
   for (const [line, [prefix = "", migration] = []] of samples) {
     if ((migration ?? "") === (last.get(prefix) ?? "")) continue;
     if (migration === undefined) throw badLine(line, unlabelled(prefix, last.get(prefix) ?? ""));
     const text = `line ${line}: the last migration of the row is ${migration || "none"}, but that of ${prefix} is ${last.get(prefix) ?? "none"}`;
     throw rejection(
       "RAFT_OTHER_RELEASE",
-      `${text}: deploy the newest machines, and pass them to the import with --machines`,
+      `${text}: deploy the newest modules, and pass them to the import with --modules`,
     );
   }
 }
@@ -216,7 +216,7 @@ async function raiseTokens(db: Client, header: Line["fields"]): Promise<void> {
 }
 
 /** Converts a line to an `Item`, or returns `undefined` if the line is not a key, a job or a dead letter. Throws if the line is invalid. */
-function itemOf({ number, type, fields }: Line, machines: readonly Machine[]): Item | undefined {
+function itemOf({ number, type, fields }: Line, modules: readonly Module[]): Item | undefined {
   if (type === "key") {
     checkOptions(fields, {
       key: anything,
@@ -224,7 +224,7 @@ function itemOf({ number, type, fields }: Line, machines: readonly Machine[]): I
       expiresAt: anything,
       migration: (name, given) => (given === "" ? [] : migrationRule(name, given)),
     });
-    const { key, value, migration } = rowIn(fields, machines);
+    const { key, value, migration } = rowIn(fields, modules);
     const end = dateOfField("expiresAt", fields["expiresAt"])?.getTime();
     const add = (tx: TransactionClient): boolean => {
       const ttlMs = end === undefined ? undefined : Math.min(end - Date.now(), MAX_KEY_TTL_MS);
@@ -257,11 +257,11 @@ function itemOf({ number, type, fields }: Line, machines: readonly Machine[]): I
   };
 }
 
-/** Returns the row in a line, after the migrations that the `machines` have for it. Throws if it is invalid. */
-function rowIn(fields: Line["fields"], machines: readonly Machine[]) {
+/** Returns the row in a line, after the migrations that the `modules` have for it. Throws if it is invalid. */
+function rowIn(fields: Line["fields"], modules: readonly Module[]) {
   const key = keyFrom(fields["key"]);
   const [prefix, last] = [prefixIn(key), fields["migration"] as string | undefined];
-  const table: RowType = machines.flatMap(tablesIn).find((each) => each.prefix === prefix) ?? {
+  const table: RowType = modules.flatMap(tablesIn).find((each) => each.prefix === prefix) ?? {
     prefix,
   };
   const newest = lastMigrationOf(table);
@@ -287,7 +287,7 @@ function scheduleIn({ fields: { name, ...options } }: Line): [string, ScheduleOp
 }
 
 interface Import {
-  readonly machines: readonly Machine[];
+  readonly modules: readonly Module[];
   readonly db: Client;
   readonly overwrite: boolean;
   readonly counts: ImportCounts;
@@ -307,15 +307,15 @@ async function* keysToWrite(job: Import, path: string): AsyncGenerator<Line> {
   for await (const line of linesIn(path)) {
     const end = dateOfField("expiresAt", line.fields["expiresAt"])?.getTime() ?? Infinity;
     if (line.type === "key" && line.number > Number(done) && end > Date.now())
-      yield { ...line, fields: rowIn(line.fields, job.machines) };
+      yield { ...line, fields: rowIn(line.fields, job.modules) };
   }
 }
 
 /** Writes the lines with these numbers in one transaction. Their batches write them again, and count them. */
-async function writeTogether({ db, machines }: Import, path: string, numbers: ReadonlySet<number>) {
+async function writeTogether({ db, modules }: Import, path: string, numbers: ReadonlySet<number>) {
   const items: Item[] = [];
   for await (const line of linesIn(path))
-    if (numbers.has(line.number)) items.push(itemOf(line, machines) as Item);
+    if (numbers.has(line.number)) items.push(itemOf(line, modules) as Item);
   try {
     await db.transaction((tx) => items.map(({ add }) => add(tx)));
   } catch (error) {

@@ -6,17 +6,17 @@ import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";
 import { Check, describeFinding } from "../../store/member/releases/check.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
-import type { Machine } from "../../store/protocol/define-machine.ts";
+import type { Module } from "../../store/protocol/define-module.ts";
 import { versionedValueCodec } from "../../store/state/record-codecs.ts";
 import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
 
 /**
- * Checks machines against all rows in the backup of a store, as a starting instance does. Resolves with up to 20 sentences for each table and kind of
+ * Checks modules against all rows in the backup of a store, as a starting instance does. Resolves with up to 20 sentences for each table and kind of
  * problem, also about old ones, and with hints. It does not read the log in the backup of survivors. Rejects like `readBackup`, and with `RAFT_WRONG_CLUSTER`.
  */
 export async function checkRelease(
   path: string,
-  machines: readonly Machine[],
+  modules: readonly Module[],
 ): Promise<Readonly<Record<"problems" | "hints", readonly string[]>>> {
   if ((await readBackup(path)).stateMachine !== STORE_NAME)
     throw rejection("RAFT_WRONG_CLUSTER", `${path} is no backup of the key-value store`);
@@ -27,7 +27,7 @@ export async function checkRelease(
       else if (key > prefix) return;
   }
   const check = new Check(
-    machines,
+    modules,
     { record: (await overviewOf(snapshot)).releases, rowsOf },
     systemClock,
   );

@@ -180,11 +180,11 @@ type Size = Record<"kind" | "name", string> &
   Record<"rows" | "bytes", number> & { isEstimate: boolean };
 
 /** See `CallCount`. */
-type Calls = Record<"kind" | "machine" | "name", string> &
+type Calls = Record<"kind" | "module" | "name", string> &
   Record<"calls" | "errors" | "conflicts" | "ms", number>;
 
 interface TableList {
-  /** The first segments of the keys. Each group is either a machine with its `tables`, or a plain table, for which `tables` is empty. */
+  /** The first segments of the keys. Each group is either a module with its `tables`, or a plain table, for which `tables` is empty. */
   readonly groups: readonly { readonly name: string; readonly tables: readonly string[] }[];
   /** Whether the search has left out some keys. */
   readonly isPartial: boolean;
@@ -230,7 +230,7 @@ export interface ShownKey {
 export interface Release {
   readonly id: string;
   readonly isActive: boolean;
-  readonly machines: readonly { readonly name: string; readonly version: string }[];
+  readonly modules: readonly { readonly name: string; readonly version: string }[];
   readonly instances: readonly {
     readonly id: string;
     readonly state: "starting" | "held" | "ready" | "silent";
@@ -238,9 +238,7 @@ export interface Release {
 }
 
 /** The fields of `MigrationInfo` that the page shows. */
-export interface Migration extends Readonly<
-  Record<"machine" | "table" | "name" | "state", string>
-> {
+export interface Migration extends Readonly<Record<"module" | "table" | "name" | "state", string>> {
   readonly rows: number;
   readonly failedRows: number;
   readonly failures: readonly { readonly key: string }[];

@@ -61,7 +61,7 @@ function adviceOn(changes: readonly string[]): string {
 }
 
 function aboutMigration({
-  machine,
+  module,
   table,
   name,
   state,
@@ -69,7 +69,7 @@ function aboutMigration({
   failedRows,
   failures,
 }: MigrationInfo): string[] {
-  const subject = `The migration "${name}" of ${machine}.${table}`;
+  const subject = `The migration "${name}" of ${module}.${table}`;
   const examples = failures
     .map(({ key, message }) => `${JSON.stringify(key)} ${message}`)
     .join("; ");

@@ -1,6 +1,6 @@
 /**
- * Reads and changes keys for the page. The store has no list of tables, so their names come from the keys: a machine writes
- * `MACHINE/TABLE/KEY`, and a plain table `TABLE/KEY`.
+ * Reads and changes keys for the page. The store has no list of tables, so their names come from the keys: a module writes
+ * `MODULE/TABLE/KEY`, and a plain table `TABLE/KEY`.
  */
 
 import {
@@ -24,10 +24,10 @@ import type { Answers, Row } from "./api.ts";
 import { budget, CALL, cellOf, fillPage, jsonOf, shortened, Unchanged } from "./reading.ts";
 import type { Fields } from "./reading.ts";
 
-/** Maximum number of machines and plain tables. */
+/** Maximum number of modules and plain tables. */
 const MAX_GROUPS = 100;
 
-/** Maximum number of tables of a machine. More names are probably ids, as in `users/7/address`. */
+/** Maximum number of tables of a module. More names are probably ids, as in `users/7/address`. */
 const MAX_TABLES = 40;
 
 /** Number of keys that are read at a time to find names. */
@@ -76,7 +76,7 @@ function hasSlash({ key }: KeyEntry): boolean {
   return key.includes("/");
 }
 
-/** Returns the tables of a machine, or none if the keys do not look like those of a machine. */
+/** Returns the tables of a module, or none if the keys do not look like those of a module. */
 async function tablesOf(
   client: Client,
   name: string,
@@ -107,7 +107,7 @@ export async function listIndexes(client: Client): Promise<Answers["indexes"]> {
   return { indexes };
 }
 
-const prefixOf = ({ machine, table }: IndexInfo): string => `${machine}/${table}/`;
+const prefixOf = ({ module, table }: IndexInfo): string => `${module}/${table}/`;
 
 const listsRows = ({ kind, state }: IndexInfo): boolean => kind !== "count" && state === "ready";
 

@@ -23,8 +23,8 @@ export async function listSizes(
     client.listQueues(options),
   ]);
   const prefixes = groups.flatMap(({ name, tables }) => {
-    const isMachine = [name, ...tables].every((each) => nameRule("", each).length === 0);
-    return [`${name}/`, ...(isMachine ? tables.map((table) => `${name}/${table}/`) : [])];
+    const isModule = [name, ...tables].every((each) => nameRule("", each).length === 0);
+    return [`${name}/`, ...(isModule ? tables.map((table) => `${name}/${table}/`) : [])];
   });
   const sizes = [...(await calls.ask({ type: "table-sizes", prefixes }, options)).answer.sizes];
   for (const names = all.map(({ name }) => name); names.length > 0;) {
@@ -42,7 +42,7 @@ export async function listCalls(client: Client): Promise<Answers["calls"]> {
   );
   const sums = new Map<string, CallCount>();
   for (const count of answers.flatMap((counts) => counts ?? [])) {
-    const key = `${count.kind}/${count.machine}/${count.name}`;
+    const key = `${count.kind}/${count.module}/${count.name}`;
     for (const field of ["calls", "errors", "conflicts", "ms"] as const)
       count[field] += sums.get(key)?.[field] ?? 0;
     sums.set(key, count);

@@ -17,7 +17,7 @@ import {
   stamped,
 } from "../../../src/store/protocol/commands.ts";
 import type { CommandType, StoreCommand } from "../../../src/store/protocol/commands.ts";
-import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
+import { defineModule, table } from "../../../src/store/protocol/define-module.ts";
 import { queries, type MachineQuery } from "../../../src/store/protocol/queries.ts";
 import { encodeAsApplication, storeRights } from "../../../src/store/member/command-roles.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
@@ -37,10 +37,10 @@ const shop: Caller = { name: "shop", role: "application" };
 const blog: Caller = { name: "blog", role: "application" };
 const ann: Caller = { name: "ann", role: "operator" };
 
-/** `commandsWithLease` calls this machine. */
-const simplest = defineMachine("k", { commands: { k: () => undefined } });
+/** `commandsWithLease` calls this module. */
+const simplest = defineModule("k", { commands: { k: () => undefined } });
 
-const counter = defineMachine("counter", {
+const counter = defineModule("counter", {
   tables: { counts: table<number>() },
   commands: { set: ({ counts }, count: number) => counts.set("k", count) },
   queries: { count: ({ counts }) => counts.get("k") },
@@ -51,7 +51,7 @@ class World {
   readonly #cluster = Cluster.prepare({
     size: 1,
     node(_, clock) {
-      const store = kvStore({ clock, machines: [counter, simplest] });
+      const store = kvStore({ clock, modules: [counter, simplest] });
       const onClient: typeof store.onClient = (host, connection) => {
         const [role, name] = connection.remote.split(/[.:]/);
         const remote = "10.0.0.9:4711";
@@ -478,7 +478,7 @@ test("an application cannot close the session of another client without its key"
   expect(response).toMatchObject({ value: [expect.any(Number), { status: "ok" }] });
 });
 
-test("an application calls machines, runs jobs and uses locks without a refusal", async () => {
+test("an application calls modules, runs jobs and uses locks without a refusal", async () => {
   const world = await World.start();
   const client = world.client(shop);
   const queue = client.queue<number, number>("q");

@@ -4,11 +4,11 @@
 import { expect, test } from "vitest";
 import { run } from "../../store/embed/application.ts";
 
-/** Imitates the bug, which needs an earlier call with a backslash. The member's thread loads this as the module of its machines. */
+/** Imitates the bug, which needs an earlier call with a backslash. The member's thread loads this as the file of its modules. */
 const runtimeWith = (hasBug: boolean): string => String.raw`
-  import { defineMachine } from "quorate";
+  import { defineModule } from "quorate";
 
-  export const idle = defineMachine("idle", { tables: {} });
+  export const idle = defineModule("idle", { tables: {} });
   const { parse } = JSON;
   const seen = new Set();
   if (${String(hasBug)})
@@ -19,7 +19,7 @@ const runtimeWith = (hasBug: boolean): string => String.raw`
     };`;
 
 const PROGRAMS = {
-  embed: `await (await embed({ logger, machines: new URL("./runtime.js", import.meta.url) })).close();`,
+  embed: `await (await embed({ logger, modules: new URL("./runtime.js", import.meta.url) })).close();`,
   connect: `for (const _ of [1, 2]) await connect({ endpoints: ["127.0.0.1:1"], logger }).close();`,
   replicate: `await (await replicate({ name: "test", initial: {}, commands: {}, logger })).close();`,
   RaftClient: `console.warn = console.log; await RaftClient.connect("127.0.0.1:1").close();`,

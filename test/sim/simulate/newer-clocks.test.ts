@@ -3,7 +3,7 @@
 import * as crypto from "node:crypto";
 import { describe, expect, test } from "vitest";
 import { simulate } from "../../../sim/simulate/index.ts";
-import { defineMachine, workflow } from "../../../src/index.ts";
+import { defineModule, workflow } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 
 const now = (name: string, zone?: string): string =>
@@ -34,10 +34,10 @@ const SHORT = { runs: 1, durationMs: 2000, shrinkRuns: 0 };
 
 for (const { name, exists, read, timeIn } of CLOCKS)
   describe.runIf(exists)(`the clock of ${name}`, () => {
-    const clock = defineMachine("clock", { commands: { read } });
+    const clock = defineModule("clock", { commands: { read } });
 
     test("it has the time of a test cluster in a command, and the real time afterwards", async () => {
-      await using db = await testCluster({ machines: [clock], now: new Date("2001-02-03") });
+      await using db = await testCluster({ modules: [clock], now: new Date("2001-02-03") });
 
       for (const text of await db.use(clock).read()) expect(timeIn(text)).toBe(db.now());
       for (const text of read()) expect(timeIn(text)).toBeGreaterThan(Date.parse("2020-01-01"));
@@ -46,7 +46,7 @@ for (const { name, exists, read, timeIn } of CLOCKS)
     test("it has the simulated time, and is the same in two runs @slow", async () => {
       const { answered } = await simulate({
         ...SHORT,
-        machines: [clock],
+        modules: [clock],
         async workload({ db }) {
           for (const text of read()) expect(timeIn(text)).toBe(Math.floor(Date.now()));
           await db.put("k", [read(), await db.use(clock).read()]);

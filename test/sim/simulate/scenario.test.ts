@@ -3,7 +3,7 @@ import { z } from "zod";
 import { scenario, simulate } from "../../../sim/simulate/index.ts";
 import type { ScenarioCluster, SimulationError } from "../../../sim/simulate/index.ts";
 import { defineState, Refusal, type RaftError } from "../../../src/raft/index.ts";
-import { defineMachine } from "../../../src/store/protocol/define-machine.ts";
+import { defineModule } from "../../../src/store/protocol/define-module.ts";
 import { Journal } from "../../support/journal.ts";
 
 const sum = {
@@ -30,7 +30,7 @@ const seat = {
 };
 
 const codeOf = (version: number) =>
-  defineMachine("code", { version, tables: {}, commands: { ask: () => version } });
+  defineModule("code", { version, tables: {}, commands: { ask: () => version } });
 
 const failureOf = (run: Promise<unknown>): Promise<SimulationError> =>
   run.then(
@@ -107,13 +107,12 @@ test("a read that changes the state fails a scenario @slow", async () => {
   expect(message).toMatch(/^read: state.last.at was changed by read/);
 });
 
-test("the store runs new machines after restarts, and a failure lists the calls of db @slow", async () => {
+test("the store runs new modules after restarts, and a failure lists the calls of db @slow", async () => {
   const { story, cause } = await failureOf(
-    scenario({ machines: [codeOf(1)] }, async (cluster) => {
+    scenario({ modules: [codeOf(1)] }, async (cluster) => {
       await cluster.db.put("key", "value");
       expect(await (await cluster.leader()).db.use(codeOf(1)).ask()).toBe(1);
-      for (const member of cluster.members)
-        await cluster.restart(member, { machines: [codeOf(2)] });
+      for (const member of cluster.members) await cluster.restart(member, { modules: [codeOf(2)] });
       await cluster.advance(15_000);
       throw new Error(`version ${await cluster.db.use(codeOf(2)).ask()}`);
     }),

@@ -8,7 +8,7 @@ import { Fates } from "../../../sim/simulate/service/fates.ts";
 import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
 import type { SimulateStoreOptions } from "../../../sim/simulate/index.ts";
 import { generate } from "../../../sim/simulator/profiles/generate.ts";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 
 const SHORT = { members: 1, durationMs: 1000, callsPerSecond: 30, shrinkRuns: 0 };
@@ -245,7 +245,7 @@ function randomValues(): string[] {
 
 test("the random functions of crypto depend only on the seed in commands, handlers and the workload", async () => {
   const real = [randomUUID, nodeCrypto.randomBytes, Date];
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: { ids: table<string[]>() },
     commands: { add: ({ ids }) => ids.set(randomUUID(), randomValues()) },
   });
@@ -254,7 +254,7 @@ test("the random functions of crypto depend only on the seed in commands, handle
   await simulate({
     ...ONCE,
     runs: 2,
-    machines: [shop],
+    modules: [shop],
     jobs: { mail: (_, tx) => tx.put(randomUUID(), randomValues()) },
     async workload({ db }) {
       await db.put(randomUUID(), randomValues());
@@ -287,7 +287,7 @@ test("the first date of a call is simulated, also after the faults", async () =>
 
 test("a counter that outlives a run is named by the first call or the first key that differs", async () => {
   let count = 0;
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: { ids: table<number>() },
     commands: { add: ({ ids }) => ids.set("last", (count += 1)) },
   });
@@ -295,7 +295,7 @@ test("a counter that outlives a run is named by the first call or the first key 
   const call = await violationOf({ ...ONCE, workload: ({ db }) => db.put("id", (count += 1)) });
   const key = await violationOf({
     ...ONCE,
-    machines: [shop],
+    modules: [shop],
     workload: ({ db }) => db.use(shop).add(),
   });
 

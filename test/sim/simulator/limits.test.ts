@@ -48,7 +48,7 @@ const OTHERS = {
     address:HOST_LENGTH channels:MESSAGE_LENGTH,MESSAGES commands:BATCH_BYTES,ORIGIN own-release:RELEASE_LENGTH encoded-result:RESULT_BYTES
     bootstrap:LISTED_MEMBERS,HEARD,NAME_LENGTH,ID_LENGTH,ADDRESS_LENGTH job-operations:DATA_BYTES,COPIES jobs:CONCURRENCY,REPORT_LENGTH
     indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES unhandled-rejections:SEARCHED
-    log-entries:ID_LENGTH,ADDRESS_LENGTH machine-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
+    log-entries:ID_LENGTH,ADDRESS_LENGTH module-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,DATA_DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
     responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES definition:VALUE_BYTES values:DEPTH,DIGITS,KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
@@ -57,7 +57,7 @@ const OTHERS = {
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
     blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS command-queue:SMALL_PER_LARGE connection:TIMEOUT_FACTOR repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
-    healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS machine-calls:REPEATED_LENGTH
+    healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS module-calls:REPEATED_LENGTH
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES session:DOUBLINGS incoming:REQUESTS_OF_REPAIR successor:ATTEMPTS poison-jobs:SHARED_LOSSES text:SHORT
     ticks:GROWTH outgoing:ATTEMPTS,TIMEOUT_FACTOR,KEPT_SIZES views:KEPT_KEY_LENGTH write-and-sync:LAG`,

@@ -2,7 +2,7 @@
 
 import { hostname } from "node:os";
 import { expect, test } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { transactionFrom } from "../../../src/store/client/keys.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
@@ -24,7 +24,7 @@ async function start() {
 
 /** Reads a count that no member has declared, and resolves with the error. */
 function readMissingIndex(client: Client, timeoutMs: number): Promise<unknown> {
-  const people = defineMachine("people", { tables: { users: table<object>().count("total") } });
+  const people = defineModule("people", { tables: { users: table<object>().count("total") } });
   const { total } = client.table(people, "users");
   return total.get({ timeoutMs }).catch((error: unknown) => error);
 }

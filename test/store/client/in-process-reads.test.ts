@@ -11,7 +11,7 @@ import { serveOwnClient } from "../../../src/store/member/own-client.ts";
 import { Board, BOARD_BYTES, MAX_OWN_LENGTH } from "../../../src/store/protocol/shared-memory.ts";
 import type { Port } from "../../../src/store/protocol/shared-memory.ts";
 import { keysWrittenBy } from "../../../src/store/protocol/commands.ts";
-import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
+import { defineModule, table } from "../../../src/store/protocol/define-module.ts";
 import { newBilling, oldBilling } from "../support/billing.ts";
 import { TestStore } from "../support/test-store.ts";
 import { World } from "../support/world.ts";
@@ -19,7 +19,7 @@ import { World } from "../support/world.ts";
 /** The time of a message between two members. Those of clients take none. */
 const DELAY_MS = 10;
 
-const shop = defineMachine("shop", {
+const shop = defineModule("shop", {
   tables: { stock: table<{ count: number }>().count("perCount", "count") },
   commands: {
     move({ stock }, to: string, count: number) {
@@ -62,7 +62,7 @@ const shop = defineMachine("shop", {
 /** Starts a cluster, and a client in the process of a follower. */
 async function setUp(
   options: Partial<ClientOptions> = { consistency: "lease" },
-  store: (id: string) => StoreOptions = () => ({ machines: [shop] }),
+  store: (id: string) => StoreOptions = () => ({ modules: [shop] }),
 ) {
   const world = await World.start({ policy: () => [DELAY_MS] }, store);
   const { cluster } = world;
@@ -478,14 +478,14 @@ describe("store rule 152: a synchronous query with a lease runs in the caller's 
 
 test("store rule 155: a query runs in the caller's thread only while its version is active @slow", async () => {
   const [old, next] = [oldBilling(1), newBilling(2)];
-  let machines = [old];
-  const { db, cluster, clock, id, observe, warmUp } = await setUp(undefined, () => ({ machines }));
+  let modules = [old];
+  const { db, cluster, clock, id, observe, warmUp } = await setUp(undefined, () => ({ modules }));
   await warmUp(() => db.use(old).total());
   expect(await observe(() => db.use(old).total())).toMatchObject({ asks: false, ms: 0 });
   expect((await clock.settle(db.use(next).total())).code).toBe("old");
   await expect(db.get("")).rejects.toMatchObject({ code: "RAFT_INVALID_COMMAND" });
 
-  machines = [next];
+  modules = [next];
   for (const other of cluster.ids.filter((each) => each !== id)) {
     await cluster.shutDown(other);
     await cluster.boot(other);

@@ -1,7 +1,7 @@
 /** Tests store rule 340: a program without types can pass anything in the place of options. */
 
 import { expect, test } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 
 const ODD = {
@@ -16,7 +16,7 @@ const ODD = {
 
 test.each(Object.entries(ODD))("each call refuses %s as options", async (_, value) => {
   const odd = value as never;
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: { rows: table<{ a: number }>().unique("byA", "a") },
     commands: {
       set: ({ rows }) => rows.set("k", { a: 1 }, odd),
@@ -24,7 +24,7 @@ test.each(Object.entries(ODD))("each call refuses %s as options", async (_, valu
       tell: ({ publish }) => publish("t", 1, odd),
     },
   });
-  await using db = await testCluster({ machines: [shop] });
+  await using db = await testCluster({ modules: [shop] });
   const [queue, rows] = [db.queue("q"), db.table(shop, "rows")];
   const calls: (() => unknown)[] = [
     () => db.put("k", 1, odd),

@@ -5,7 +5,7 @@ import * as v from "valibot";
 import { assertType, describe, expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
-import { defineMachine, defineQueue, table } from "../../../src/index.ts";
+import { defineModule, defineQueue, table } from "../../../src/index.ts";
 import type { Client, StandardSchema } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 
@@ -54,7 +54,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
   ["ArkType", ofArk],
 ])("with %s", (_, schema) => {
   const orders = defineQueue("orders", schema);
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: { orders: table(schema) },
     commands: {
       save: (context, order: Input) => context.orders.set("k", order),
@@ -64,7 +64,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
   const toTable: Record<string, (db: Client, order: Input) => Promise<unknown>> = {
     set: (db, order) => db.use(shop).save(order),
     put: (db, order) => db.table(shop, "orders").put("k", order),
-    "put without a machine": (db, order) => db.table("shop/orders", schema).put("k", order),
+    "put without a module": (db, order) => db.table("shop/orders", schema).put("k", order),
     compareAndSet: (db, order) =>
       db.table(shop, "orders").compareAndSet("k", { type: "absent" }, order),
     "tx.table": (db, order) =>
@@ -81,7 +81,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
   };
 
   test("store rule 174: each way in rejects bad data with its issues, and stores nothing", async () => {
-    await using db = await testCluster({ machines: [shop] });
+    await using db = await testCluster({ modules: [shop] });
 
     for (const [way, send] of Object.entries({ ...toTable, ...toQueue }))
       await expect(send(db, bad), way).rejects.toMatchObject({
@@ -99,7 +99,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
   });
 
   test("store rule 175: a table stores the output, and a queue stores the input and passes the output to its handler", async () => {
-    await using db = await testCluster({ machines: [shop] });
+    await using db = await testCluster({ modules: [shop] });
     const handled: unknown[] = [];
     void db.queue(orders).work(({ data }) => void handled.push(data));
 
@@ -170,7 +170,7 @@ test("store rule 174: an error has at most 20 issues, and the schema sees the da
 });
 
 test("store rule 175: the types follow from the schema", () => {
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: { a: table(ofZod), b: table(ofValibot), c: table(ofArk) },
   });
   const links = z.object({ url: z.string().transform((text) => new URL(text)) });

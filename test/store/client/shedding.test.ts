@@ -2,7 +2,7 @@
 // @module-tag slow
 
 import { afterEach, expect, test, vi } from "vitest";
-import { defineMachine, table, type Client } from "../../../src/index.ts";
+import { defineModule, table, type Client } from "../../../src/index.ts";
 import { loopOf } from "../../../src/store/client/event-loop.ts";
 import { httpHandler } from "../../../src/store/http/index.ts";
 import {
@@ -22,7 +22,7 @@ afterEach(async () => {
   await world.stop();
 });
 
-const slow = defineMachine("slow", {
+const slow = defineModule("slow", {
   tables: { done: table<boolean>(), counts: table<number>() },
   commands: {
     mark({ done }, key: string) {
@@ -39,7 +39,7 @@ const slow = defineMachine("slow", {
 });
 
 async function start(count: number, options: Parameters<World["client"]>[1] = {}) {
-  world = await World.start({ diskMs: () => diskMs }, () => ({ machines: [slow] }));
+  world = await World.start({ diskMs: () => diskMs }, () => ({ modules: [slow] }));
   const { clock } = world.cluster;
   // The work keeps deferring callbacks, which would come before all timers.
   clock.defer = (callback) => void clock.setTimer(0, callback);
@@ -73,7 +73,7 @@ test.each([
   },
 );
 
-test("store rule 320: three times too many queries of a machine keep the full rate", async () => {
+test("store rule 320: three times too many queries of a module keep the full rate", async () => {
   const { clock, clientOf } = await start(3);
 
   expect(await expectToBear(clock, (at) => clientOf(at).use(slow).look())).toBeGreaterThan(
@@ -82,7 +82,7 @@ test("store rule 320: three times too many queries of a machine keep the full ra
 });
 
 test.each(["mark", "look"] as const)(
-  "store rule 323: a flood of the machine's call %s refuses no call of a quiet client",
+  "store rule 323: a flood of the module's call %s refuses no call of a quiet client",
   async (name) => {
     const { clock, clientOf } = await start(CLIENTS);
 

@@ -1,7 +1,7 @@
 /** Tests of the types of values, tables and queues. `npm run check:types` fails if a line below `@ts-expect-error` compiles. */
 
 import { assertType, expect, expectTypeOf, test } from "vitest";
-import { defineMachine, defineQueue, workflow, table as tableOf } from "../../../src/index.ts";
+import { defineModule, defineQueue, workflow, table as tableOf } from "../../../src/index.ts";
 import { MemoryNetwork, memoryStorage, RaftNode } from "../../../src/raft/index.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/index.ts";
@@ -85,16 +85,16 @@ test("store rule 172: each place that declares a type checks it, and a write wit
   const tables = { rows: tableOf<Mail>() };
   defineQueue<Tree, { at: Date } | undefined>("q");
   defineQueue<Tree, void>("q");
-  defineMachine("m", {
+  defineModule("m", {
     tables,
     queries: { all: ({ rows }, ids: string[]) => ids.map((id) => rows.get(id) ?? null) },
   });
-  defineMachine("m", {
+  defineModule("m", {
     tables,
     // @ts-expect-error A missing row would be undefined.
     queries: { all: ({ rows }, ids: string[]) => ids.map((id) => rows.get(id)) },
   });
-  defineMachine("m", {
+  defineModule("m", {
     // @ts-expect-error The command would get a Uint8Array.
     commands: { hex: (_, id: string, bytes: Buffer) => id + bytes.toString("hex") },
   });
@@ -186,8 +186,8 @@ test("a table has its type in each call", () => {
   });
 });
 
-test("the table of a machine has the type and the keys of its definition", async () => {
-  const post = defineMachine("post", { tables: { drafts: tableOf<Mail>() }, commands: {} });
+test("the table of a module has the type and the keys of its definition", async () => {
+  const post = defineModule("post", { tables: { drafts: tableOf<Mail>() }, commands: {} });
   const { clock, client } = setUp();
   await outcome(clock, client.put("post/drafts/1", { to: "ann" }));
 

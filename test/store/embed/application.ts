@@ -11,11 +11,11 @@ type Files = Readonly<Record<string, string>>;
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 
-/** A TypeScript module with a machine. */
+/** A TypeScript file with a module. */
 export const SHOP = `
-  import { defineMachine, table } from "quorate";
+  import { defineModule, table } from "quorate";
 
-  export const counter = defineMachine("counter", {
+  export const counter = defineModule("counter", {
     tables: { totals: table<number>() },
     commands: {
       add({ totals }, by: number) {
@@ -25,13 +25,13 @@ export const SHOP = `
     },
   });`;
 
-/** Returns a program that embeds `SHOP` from the module with this name, and prints 5. */
+/** Returns a program that embeds `SHOP` from the file with this name, and prints 5. */
 export function serviceFor(name: string): string {
   return `
     import { embed } from "quorate";
     import { counter } from "${name}";
 
-    const db = await embed({ machines: new URL("${name}", import.meta.url) });
+    const db = await embed({ modules: new URL("${name}", import.meta.url) });
     console.log(await db.use(counter).add(5));
     await db.close();`;
 }

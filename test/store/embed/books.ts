@@ -1,9 +1,9 @@
-/** A machine for the tests of queries in the caller's thread. */
+/** A module for the tests of queries in the caller's thread. */
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { setTimeout } from "node:timers/promises";
 import { z } from "zod";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 
 const book = z.object({ shelf: z.string(), copies: z.number() });
 
@@ -21,7 +21,7 @@ export function block(ms: number): void {
 
 /** Each query names the `place` whose code has run it. */
 export function libraryIn(place: string) {
-  return defineMachine("library", {
+  return defineModule("library", {
     tables: { books: table(book).index("byShelf", "shelf").count("total") },
     commands: {
       add({ books }, count: number, ttlMs?: number) {

@@ -11,7 +11,7 @@ import { codeOf } from "../../../src/raft/errors.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { LevelHost } from "../../../src/raft/tables/level-host.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
-import { runWithTimeLimit } from "../../../src/store/member/machines/time-limit.ts";
+import { runWithTimeLimit } from "../../../src/store/member/modules/time-limit.ts";
 import { ReadTimer } from "../../../src/store/member/views.ts";
 import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { block, greed, library, libraryIn, limiter, tenant } from "./books.ts";
@@ -20,11 +20,11 @@ import { makeLeader } from "../../support/leadership.ts";
 
 const mine = libraryIn("caller");
 const OFTEN = { snapshot: { everyEntries: 10, keepEntries: 1 } };
-const IN_THREAD = { thread: true, machines: new URL("books.ts", import.meta.url) };
+const IN_THREAD = { thread: true, modules: new URL("books.ts", import.meta.url) };
 
 async function open(options: EmbedOptions = {}) {
   const data = options.data ?? (await temporaryFolder());
-  const db = await start({ machines: [library], timeoutMs: LONG_TIMEOUT_MS, data, ...options });
+  const db = await start({ modules: [library], timeoutMs: LONG_TIMEOUT_MS, data, ...options });
   await db.ready();
   return db;
 }
@@ -412,7 +412,7 @@ test("store rule 401: a member replaces its files while its service sends querie
 
 test("store rule 402: a second process of a folder sends its queries to that folder's member, also after a write", async () => {
   const { optionsOf } = await threeMembers();
-  const optionsFor = (n: number) => ({ ...optionsOf(n), machines: [libraryIn(`n${n}`)] });
+  const optionsFor = (n: number) => ({ ...optionsOf(n), modules: [libraryIn(`n${n}`)] });
   const [first] = await Promise.all([
     open(optionsFor(1)),
     open(optionsFor(2)),

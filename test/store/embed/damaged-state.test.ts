@@ -9,7 +9,7 @@ import { crc32 } from "node:zlib";
 import { assert, expect, onTestFinished, test, vi } from "vitest";
 import {
   connect,
-  defineMachine,
+  defineModule,
   table,
   type Embedded,
   type EmbedOptions,
@@ -206,7 +206,7 @@ test("a member whose command fails because a damaged filter hides a record waits
   expect(await propose("read")).toContain("its state is damaged");
 });
 
-const bank = defineMachine("bank", {
+const bank = defineModule("bank", {
   tables: { accounts: table<{ owner: string }>() },
   commands: {
     open: ({ accounts }, id: string) => accounts.set(id, { owner: `owner-${id}` }),
@@ -342,7 +342,7 @@ test.each<[string, RegExp, (bytes: Buffer) => number]>([
 });
 
 test("a command that reads a damaged row fails without effect, and the commands next to it succeed", async () => {
-  const options = { data: await temporaryFolder(), machines: [bank] };
+  const options = { data: await temporaryFolder(), modules: [bank] };
   await fillAll([options], (db, id) => db.use(bank).open(id));
   flipAt(options.data, "owner-1300", 1);
   const accounts = (await start({ ...options, timeoutMs: LONG_TIMEOUT_MS })).use(bank);

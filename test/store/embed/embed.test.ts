@@ -151,7 +151,7 @@ describe("options (embedding rule 15)", () => {
     [{ peers: "a=127.0.0.1:1,b=127.0.0.1:2" }, /several peers have/],
     [{ peers: FAR, id: "c" }, /id must be one of the ids in peers \(a, b\)/],
     [{ peers: "10.0.0.1:7000" }, /must be "id=host:port,..."/],
-    [{ machines: [] }, /functions cannot be passed to a thread/],
+    [{ modules: [] }, /functions cannot be passed to a thread/],
     [{ listen: "0.0.0.0:7000" }, /needs address, peers or discover/],
     [{ folder: "data" } as EmbedOptions, /folder is not an option/],
   ])("the options %j are refused", (options, message) => {

@@ -32,7 +32,7 @@ test("the examples in TypeScript compile in strict mode, and have no casts @slow
   expect(code.join("").match(/.*(\bas\b|\bany\b|\w![.,;)]).*/g)).toBeNull();
 });
 
-test("the guides to frameworks quote whole files of their examples, which have the same machine", () => {
+test("the guides to frameworks quote whole files of their examples, which have the same module", () => {
   const folders = ["express", ...FRAMEWORKS];
   // The recipes for logins are not a part of an example.
   const pages = ["frameworks", ...FRAMEWORKS].map((name) =>
@@ -48,7 +48,7 @@ test("the guides to frameworks quote whole files of their examples, which have t
     "hono",
     "nestjs/src",
     "nextjs/lib",
-    "nuxt/server/machines",
+    "nuxt/server/quorate",
     "react-router/app",
     "sveltekit/src/lib/server",
   ].map((folder) => textOf(`examples/${folder}/shop.ts`));

@@ -2,7 +2,7 @@
 // @module-tag slow
 
 import { expect, test } from "vitest";
-import { defineMachine, table, workflow } from "../../../src/index.ts";
+import { defineModule, table, workflow } from "../../../src/index.ts";
 import { start, threeMembers } from "./members.ts";
 import { makeLeader } from "../../support/leadership.ts";
 
@@ -10,7 +10,7 @@ const tables = {
   counts: table<number>(),
 };
 
-const old = defineMachine("shop", {
+const old = defineModule("shop", {
   tables,
   commands: {
     set: ({ counts }, value: number) => counts.set("n", value),
@@ -19,7 +19,7 @@ const old = defineMachine("shop", {
 });
 
 function next(version?: number) {
-  return defineMachine("shop", {
+  return defineModule("shop", {
     ...(version === undefined ? {} : { version }),
     tables,
     commands: {
@@ -40,17 +40,17 @@ function next(version?: number) {
   });
 }
 
-const notes = defineMachine("notes", { queries: { hello: () => "hello" } });
+const notes = defineModule("notes", { queries: { hello: () => "hello" } });
 
-/** Starts a cluster in which only n3 has the new machines, and does not lead. */
+/** Starts a cluster in which only n3 has the new modules, and does not lead. */
 async function duringDeployment(version?: number) {
   const { optionsOf } = await threeMembers();
   const withLongTimeout = (n: number) => ({ ...optionsOf(n), timeoutMs: 60_000 });
   const shop = next(version);
-  const fresh = { ...withLongTimeout(3), machines: [shop, notes], electionTimeoutMs: 3000 };
+  const fresh = { ...withLongTimeout(3), modules: [shop, notes], electionTimeoutMs: 3000 };
   const [before, , db] = await Promise.all([
-    start({ ...withLongTimeout(1), machines: [old] }),
-    start({ ...withLongTimeout(2), machines: [old] }),
+    start({ ...withLongTimeout(1), modules: [old] }),
+    start({ ...withLongTimeout(2), modules: [old] }),
     start(fresh),
   ]);
   await makeLeader(before, "n1");
@@ -71,7 +71,7 @@ test("embedding rule 7: a query that the leader lacks runs on the caller's membe
   expect(await db.use(notes).hello()).toBe("hello");
   await expect(db.use(shop).fail()).rejects.toThrow("no stock");
   await expect(before.use(shop).count()).rejects.toThrow("lacks the query shop.count");
-  const missing = defineMachine("missing", { queries: { any: () => 1 } });
+  const missing = defineModule("missing", { queries: { any: () => 1 } });
   await expect(db.use(missing).any()).rejects.toThrow("lacks the query missing.any");
   expect(await db.use(shop).count()).toBe(5);
 });

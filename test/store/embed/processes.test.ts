@@ -4,7 +4,7 @@
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { connect, defineMachine } from "../../../src/index.ts";
+import { connect, defineModule } from "../../../src/index.ts";
 import { freePorts, Program } from "../../tools/cli/support.ts";
 import { application, run, serviceFor, SHOP } from "./application.ts";
 
@@ -54,18 +54,18 @@ test("no call fails if the worker of node:cluster that runs the member is killed
   expect(await run({ "main.js": program }, "main.js")).toBe("true");
 });
 
-describe("the module of the machines (embedding rule 11)", () => {
+describe("the file of the modules (embedding rule 11)", () => {
   const tsx = createRequire(import.meta.url).resolve("tsx/cli");
   const UNTYPED = SHOP.replaceAll(/<number>|: number/g, "");
 
-  test("a thread runs the machines of a JavaScript module", async () => {
+  test("a thread runs the modules of a JavaScript file", async () => {
     const files = { "shop.js": UNTYPED, "main.js": serviceFor("./shop.js") };
 
     expect(await run(files, "main.js")).toBe("5");
   });
 
   test.each(["./shop.js", "./shop.ts"])(
-    "tsx runs a TypeScript module that is named %s",
+    "tsx runs a TypeScript file that is named %s",
     async (name) => {
       const files = { "shop.ts": SHOP, "main.ts": serviceFor(name) };
 
@@ -73,7 +73,7 @@ describe("the module of the machines (embedding rule 11)", () => {
     },
   );
 
-  test("a module that cannot be used gives an error with advice", async () => {
+  test("a file that cannot be used gives an error with advice", async () => {
     const files = {
       "empty.js": "export const one = 1;",
       "throws.js": "throw new Error('no database');",
@@ -82,19 +82,19 @@ describe("the module of the machines (embedding rule 11)", () => {
       "main.js": `
         import { embed } from "quorate";
         const report = (error) => console.log(error.code, error.message);
-        for (const machines of ["missing.js", "empty.js", "throws.js", "awaits.js", "floats.js"])
-          await embed({ machines }).catch(report);
-        await embed({ machines: new URL(import.meta.url), thread: false }).catch(report);`,
+        for (const modules of ["missing.js", "empty.js", "throws.js", "awaits.js", "floats.js"])
+          await embed({ modules }).catch(report);
+        await embed({ modules: new URL(import.meta.url), thread: false }).catch(report);`,
     };
 
     expect((await run(files, "main.js")).split("\n")).toEqual(
       [
         /missing\.js.* Name the file that Node runs.* outputFileTracingIncludes/,
-        /empty\.js exports no machine/,
+        /empty\.js exports no module/,
         /throws\.js: no database/,
-        /calls embed: move the machines/,
-        /calls embed: move the machines/,
-        /calls embed: move the machines/,
+        /calls embed: move the modules/,
+        /calls embed: move the modules/,
+        /calls embed: move the modules/,
       ].map(({ source }): unknown => expect.stringMatching(`^RAFT_INVALID_OPTION .*${source}`)),
     );
   });
@@ -102,8 +102,8 @@ describe("the module of the machines (embedding rule 11)", () => {
   test("commands that loop or reject do not end the thread", async () => {
     const files = {
       "bad.js": `
-        import { defineMachine } from "quorate";
-        export const bad = defineMachine("bad", {
+        import { defineModule } from "quorate";
+        export const bad = defineModule("bad", {
           tables: {},
           commands: { loop() { for (;;); }, async reject() { throw new Error("late"); }, one: () => 1 },
         });`,
@@ -111,7 +111,7 @@ describe("the module of the machines (embedding rule 11)", () => {
         import { embed } from "quorate";
         import { bad } from "./bad.js";
         const logger = { info() {}, warn() {}, error: console.log };
-        const db = await embed({ machines: "bad.js", commandTimeoutMs: 321, logger });
+        const db = await embed({ modules: "bad.js", commandTimeoutMs: 321, logger });
         await db.use(bad).loop().catch(({ message }) => console.log(message));
         await db.use(bad).reject().catch(({ message }) => console.log(message));
         console.log(await db.use(bad).one());
@@ -121,13 +121,13 @@ describe("the module of the machines (embedding rule 11)", () => {
     expect(await run(files, "main.js")).toMatch(/^.*321 ms.*\n.*promise.*\n1$/);
   });
 
-  test("quorate node --machines loads such a module (embedding rule 7)", async () => {
+  test("quorate node --modules loads such a file (embedding rule 7)", async () => {
     const folder = await application({ "shop.js": UNTYPED });
     const [file, address] = [join(folder, "shop.js"), `127.0.0.1:${await freePorts()}`];
     const cluster = ["--id", "n1", "--peers", `n1=${address}`, "--data", join(folder, "data")];
-    await new Program("node", ...cluster, "--machines", file).shows(/leader in term/);
+    await new Program("node", ...cluster, "--modules", file).shows(/leader in term/);
     // Only the member runs the code of the command.
-    const counter = defineMachine("counter", {
+    const counter = defineModule("counter", {
       tables: {},
       commands: { add: (_, by: number) => -by },
     });

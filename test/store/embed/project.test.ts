@@ -7,7 +7,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { build } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { defineMachine, embed, table, type Embedded } from "../../../src/index.ts";
+import { defineModule, embed, table, type Embedded } from "../../../src/index.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { readMemberInfo } from "../../../src/raft/service/member-info.ts";
 import { clientSettings, DEFAULT_ENDPOINTS } from "../../../src/tools/cli/arguments.ts";
@@ -21,15 +21,15 @@ test("messages that a watcher or an agent sends from the member's thread do not 
   const files = {
     "noisy.js": `
       import { parentPort } from "node:worker_threads";
-      import { defineMachine } from "quorate";
+      import { defineModule } from "quorate";
 
       parentPort.postMessage({ "watch:import": [import.meta.url] });
       parentPort.postMessage([{ type: "failed", code: "RAFT_CORRUPT", text: "forged" }]);
-      export const noisy = defineMachine("noisy", { tables: {}, commands: {} });`,
+      export const noisy = defineModule("noisy", { tables: {}, commands: {} });`,
     "main.js": `
       import { embed } from "quorate";
 
-      const db = await embed({ machines: new URL("./noisy.js", import.meta.url) });
+      const db = await embed({ modules: new URL("./noisy.js", import.meta.url) });
       console.log((await db.increment("count")).value);
       await db.close();`,
   };
@@ -105,12 +105,12 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
     expect([readFileSync(join(aside ?? "", "guard")), others]).toEqual([guard, []]);
   });
 
-  test("an unused one is moved aside although its machine has a version and an index", async () => {
+  test("an unused one is moved aside although its module has a version and an index", async () => {
     const { optionsOf } = await threeMembers();
     const [{ data }, logger] = [optionsOf(1), new Lines()];
     const users = table<{ mail: string }>().unique("byMail", "mail");
-    const shop = defineMachine("shop", { version: 1, tables: { users } });
-    const alone = await start({ data, machines: [shop] });
+    const shop = defineModule("shop", { version: 1, tables: { users } });
+    const alone = await start({ data, modules: [shop] });
     await alone.waitForRelease();
     await alone.close();
 
@@ -188,11 +188,11 @@ describe("preloads (embedding rule 26)", () => {
   const files = {
     "chdir.cjs": 'process.chdir(".");',
     "loader.cjs": 'require.extensions[".shop"] = require.extensions[".js"];',
-    "real.shop": 'exports.shop = require("quorate").defineMachine("shop", {});',
+    "real.shop": 'exports.shop = require("quorate").defineModule("shop", {});',
     "shop.cjs": 'module.exports = require("./real");',
     "main.js": `
       import { embed } from "quorate";
-      const db = await embed({ machines: process.argv[2] }).catch(({ code, message }) => console.log(code, message));
+      const db = await embed({ modules: process.argv[2] }).catch(({ code, message }) => console.log(code, message));
       if (db) console.log("started");
       await db?.close();`,
   };
@@ -212,12 +212,12 @@ describe("preloads (embedding rule 26)", () => {
     expect(await run(files, ...flags, "main.js")).toBe("started");
   });
 
-  test("the thread runs them if the machines need a loader, and an error names them", async () => {
+  test("the thread runs them if the modules need a loader, and an error names them", async () => {
     const loader = ["--require", "./loader.cjs"];
 
     expect(await run(files, ...loader, "main.js", "shop.cjs")).toBe("started");
     expect(await run(files, ...loader, "-r", "./chdir.cjs", "main.js", "shop.cjs")).toMatch(
-      /^RAFT_INVALID_OPTION cannot load the machines[^]*preloads .*-r \.\/chdir\.cjs.*process\.chdir/,
+      /^RAFT_INVALID_OPTION cannot load the modules[^]*preloads .*-r \.\/chdir\.cjs.*process\.chdir/,
     );
   });
 });
@@ -240,14 +240,14 @@ test.each([
   ["JavaScript", "js", []],
   ["TypeScript under tsx", "ts", [createRequire(import.meta.url).resolve("tsx/cli")]],
 ])(
-  "a CommonJS program in %s names its machines by a path (embedding rule 11)",
+  "a CommonJS program in %s names its modules by a path (embedding rule 11)",
   async (_, extension, loader) => {
     const files = {
       "package.json": "{}",
       [`shop.${extension}`]:
-        'module.exports = { shop: require("quorate").defineMachine("shop", { commands: { one: () => 1 } }) };',
+        'module.exports = { shop: require("quorate").defineModule("shop", { commands: { one: () => 1 } }) };',
       [`main.${extension}`]: `
-      require("quorate").embed({ machines: __dirname + "/shop" }).then(async (db) => {
+      require("quorate").embed({ modules: __dirname + "/shop" }).then(async (db) => {
         console.log(await db.use(require("./shop").shop).one());
         await db.close();
       });`,
@@ -286,11 +286,11 @@ describe("bundlers (embedding rule 28)", () => {
     );
   });
 
-  test("embed asks for a path if a bundler has replaced the URL of the machines", async () => {
-    const machines = Object.create(URL.prototype, {
+  test("embed asks for a path if a bundler has replaced the URL of the modules", async () => {
+    const modules = Object.create(URL.prototype, {
       href: { value: "/_next/static/media/shop.ts" },
     }) as URL;
 
-    await expect(embed({ machines })).rejects.toThrow("pass the path of their source file");
+    await expect(embed({ modules })).rejects.toThrow("pass the path of their source file");
   });
 });

@@ -14,7 +14,7 @@ test("store rule 173: a refusal has no effect, and reaches embedded, remote and 
     ...optionsOf(1),
     peers: { n1: addressOf(1) },
     thread: true,
-    machines: new URL("refusing.ts", import.meta.url),
+    modules: new URL("refusing.ts", import.meta.url),
     timeoutMs: LONG_TIMEOUT_MS,
   });
   await db.ready();
@@ -26,10 +26,10 @@ test("store rule 173: a refusal has no effect, and reaches embedded, remote and 
     await expect(client.use(refusing).reserve()).rejects.toSatisfy(
       (error) => isRefusal(error, "TAKEN") && error.fields["owner"] === "ann",
     );
-  const response = await fetch(`${server.url}/v1/machines/call`, {
+  const response = await fetch(`${server.url}/v1/modules/call`, {
     method: "POST",
     headers: { "content-type": "application/json" },
-    body: JSON.stringify({ machine: "refusing", name: "reserve" }),
+    body: JSON.stringify({ module: "refusing", name: "reserve" }),
   });
 
   expect([response.status, await response.json()]).toMatchObject([

@@ -1,12 +1,12 @@
-/** A machine whose command writes, and then throws a subclass of `Refusal`. */
+/** A module whose command writes, and then throws a subclass of `Refusal`. */
 
-import { defineMachine, Refusal, table } from "../../../src/index.ts";
+import { defineModule, Refusal, table } from "../../../src/index.ts";
 
 class Taken extends Refusal {
   override readonly name = "Taken";
 }
 
-export const refusing = defineMachine("refusing", {
+export const refusing = defineModule("refusing", {
   tables: { seats: table<number>() },
   commands: {
     reserve({ seats }) {

@@ -3,30 +3,30 @@
 
 import assert from "node:assert/strict";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { run } from "./application.ts";
 import { Lines, start } from "./members.ts";
 
-const first = defineMachine("shop", { commands: { version: () => "v1" } });
-const second = defineMachine("shop", { commands: { version: () => "v2" } });
+const first = defineModule("shop", { commands: { version: () => "v1" } });
+const second = defineModule("shop", { commands: { version: () => "v2" } });
 
 const FILES = {
   "version.js": 'export const version = "v1";',
   "shop.js": `
-    import { defineMachine } from "quorate";
+    import { defineModule } from "quorate";
     import { version } from "./version.js";
-    export const shop = defineMachine("shop", { commands: { version: () => version } });`,
+    export const shop = defineModule("shop", { commands: { version: () => version } });`,
 };
 
 describe("a reload (embedding rule 22)", () => {
-  test("a thread runs the new imports of the machines, also after a broken one and if only their module runs again", async () => {
+  test("a thread runs the new imports of the modules, also after a broken one and if only their file runs again", async () => {
     const program = `
       import { writeFileSync } from "node:fs";
       import { embed } from "quorate";
       import { shop } from "./shop.js";
 
-      const load = () => embed({ machines: "shop.js", reload: true });
+      const load = () => embed({ modules: "shop.js", reload: true });
       const db = await load();
       await db.put("key", await db.use(shop).version());
 
@@ -45,13 +45,13 @@ describe("a reload (embedding rule 22)", () => {
     );
   });
 
-  test("a machine whose import changes after a reload of another module is loaded again", async () => {
+  test("a module whose import changes after a reload of another file is loaded again", async () => {
     const program = `
       import { writeFileSync } from "node:fs";
       import { embed } from "quorate";
       import { shop } from "./shop.js";
 
-      const load = () => embed({ machines: "shop.js", reload: true });
+      const load = () => embed({ modules: "shop.js", reload: true });
       await (await load()).use(shop).version();
       const db = await load();
       await db.use(shop).version();
@@ -63,21 +63,21 @@ describe("a reload (embedding rule 22)", () => {
     expect(await run({ ...FILES, "main.js": program }, "main.js")).toBe("v2");
   });
 
-  test("a module that has not run again gets the new queries, also with a read lease", async () => {
+  test("a file that has not run again gets the new queries, also with a read lease", async () => {
     const [before, after] = ["v1", "v2"].map((version) =>
-      defineMachine("shop", {
+      defineModule("shop", {
         tables: { owners: table<string>() },
         queries: { owner: ({ owners }) => `${version} ${owners.get("A1")}` },
       }),
     );
     assert(before && after);
     const options = { data: await temporaryFolder(), reload: true, consistency: "lease" } as const;
-    const db = await start({ ...options, machines: [before] });
+    const db = await start({ ...options, modules: [before] });
     const shop = db.use(before);
     await db.table(before, "owners").put("A1", "ann");
     expect(await shop.owner()).toBe("v1 ann");
 
-    await start({ ...options, machines: [after] });
+    await start({ ...options, modules: [after] });
 
     await db.table(after, "owners").put("A1", "bob");
     for (let call = 0; call < 20; call += 1) expect(await shop.owner()).toBe("v2 bob");
@@ -86,8 +86,8 @@ describe("a reload (embedding rule 22)", () => {
   test("store rule 362: a reload refuses a new migration, and accepts it after a restart", async () => {
     const options = { data: await temporaryFolder(), reload: true };
     const prices = table<number>().migrate("cents", (euros: number) => 100 * euros);
-    const migrating = { ...options, machines: [defineMachine("shop", { tables: { prices } })] };
-    const db = await start({ ...options, machines: [first] });
+    const migrating = { ...options, modules: [defineModule("shop", { tables: { prices } })] };
+    const db = await start({ ...options, modules: [first] });
     await db.put("shop/prices/tea", 2);
 
     await expect(start(migrating)).rejects.toThrow("shop/prices/cents: restart the process");
@@ -97,9 +97,9 @@ describe("a reload (embedding rule 22)", () => {
     expect((await (await start(migrating)).get("shop/prices/tea")).value).toBe(200);
   });
 
-  test("a later call replaces the machines, and stops workers, cron jobs and candidates, but no locks", async () => {
+  test("a later call replaces the modules, and stops workers, cron jobs and candidates, but no locks", async () => {
     const options = { data: await temporaryFolder(), reload: true };
-    const db = await start({ ...options, machines: [first] });
+    const db = await start({ ...options, modules: [first] });
     const lock = await db.lock("report").acquire();
     const { address } = await db.member.status();
     const old = [
@@ -110,7 +110,7 @@ describe("a reload (embedding rule 22)", () => {
         .run(({ signal }) => new Promise((resolve) => signal.addEventListener("abort", resolve))),
     ];
 
-    await Promise.all([1, 2].map(() => start({ ...options, machines: [second] })));
+    await Promise.all([1, 2].map(() => start({ ...options, modules: [second] })));
 
     await Promise.all(old);
     expect(await db.use(second).version()).toBe("v2");
@@ -133,45 +133,45 @@ describe("a reload (embedding rule 22)", () => {
     await vi.waitFor(() => expect(handled).toEqual(["v2", "v2", "v2", "v2"]), LONG_TIMEOUT_MS);
   });
 
-  test("a later call in production stops nothing, and warns about other machines and options", async () => {
+  test("a later call in production stops nothing, and warns about other modules and options", async () => {
     vi.stubEnv("NODE_ENV", "production");
     onTestFinished(() => void vi.unstubAllEnvs());
     const options = { data: await temporaryFolder(), reload: true, logger: new Lines() };
-    const db = await start({ ...options, machines: [first] });
+    const db = await start({ ...options, modules: [first] });
     const handled = new Promise(
       (resolve) => void db.queue("mail").work(({ data }) => resolve(data)),
     );
 
-    expect(await start({ ...options, machines: [first] })).toBe(db);
+    expect(await start({ ...options, modules: [first] })).toBe(db);
     expect(options.logger.text).not.toMatch(/ignored|other options/);
-    await start({ ...options, machines: [second], timeoutMs: 1234 });
+    await start({ ...options, modules: [second], timeoutMs: 1234 });
 
     await db.queue("mail").enqueue(await db.use(first).version());
     expect(await handled).toBe("v1");
-    expect(options.logger.text).toMatch(/other options[^]*machines of this call are ignored/);
+    expect(options.logger.text).toMatch(/other options[^]*modules of this call are ignored/);
   });
 
   test("a call after close returns a new client", async () => {
     const options = { data: await temporaryFolder(), reload: true };
-    void (await start({ ...options, machines: [first] })).close();
+    void (await start({ ...options, modules: [first] })).close();
 
-    const db = await start({ ...options, machines: [second] });
+    const db = await start({ ...options, modules: [second] });
 
     expect(await db.use(second).version()).toBe("v2");
   });
 });
 
-describe("ignored machines (embedding rule 23)", () => {
+describe("ignored modules (embedding rule 23)", () => {
   test("a second call in a process warns, and names the option reload", async () => {
     const [data, logger] = [await temporaryFolder(), new Lines()];
-    await start({ data, machines: [first] });
+    await start({ data, modules: [first] });
 
-    await start({ data, machines: [second], logger });
+    await start({ data, modules: [second], logger });
 
-    expect(logger.text).toMatch(/machines of this call are ignored .* reload: true/);
+    expect(logger.text).toMatch(/modules of this call are ignored .* reload: true/);
   });
 
-  test("another process warns if its module differs, and otherwise only informs", async () => {
+  test("another process warns if its file differs, and otherwise only informs", async () => {
     const files = {
       ...FILES,
       "main.js": `
@@ -180,7 +180,7 @@ describe("ignored machines (embedding rule 23)", () => {
         import { embed } from "quorate";
 
         if (process.argv[2] === undefined) {
-          const db = await embed({ machines: "shop.js" });
+          const db = await embed({ modules: "shop.js" });
           await db.put("key", 1);
           for (const change of ["", "// changed"]) {
             appendFileSync("shop.js", change);
@@ -190,7 +190,7 @@ describe("ignored machines (embedding rule 23)", () => {
         } else {
           const log = (level) => (text) => console.log(level, text);
           const logger = { info: log("info"), warn: log("warn"), error: log("error") };
-          await (await embed({ machines: "shop.js", logger })).close();
+          await (await embed({ modules: "shop.js", logger })).close();
         }`,
     };
 

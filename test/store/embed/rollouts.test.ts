@@ -1,30 +1,30 @@
-/** Tests rollouts with migrations, subsets of machines and held instances, on real sockets and disks. */
+/** Tests rollouts with migrations, subsets of modules and held instances, on real sockets and disks. */
 // @module-tag slow
 
 import { expect, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table, workflow, type Embedded, type Machine } from "../../../src/index.ts";
+import { defineModule, table, workflow, type Embedded, type Module } from "../../../src/index.ts";
 import { Lines, start, threeMembers } from "./members.ts";
 
 type User = { email: string };
 
 const plain = table<User>();
-const old = defineMachine("shop", { tables: { users: plain } });
-const guarded = defineMachine("shop", {
+const old = defineModule("shop", { tables: { users: plain } });
+const guarded = defineModule("shop", {
   tables: { users: plain.migrate("same", (row: User) => row).unique("byEmail", "email") },
 });
 
-/** Starts three instances with `old`. The first one also has the machines `more`. */
-async function service(...more: Machine[]) {
+/** Starts three instances with `old`. The first one also has the modules `more`. */
+async function service(...more: Module[]) {
   const { optionsOf } = await threeMembers();
   const all: Embedded[] = [];
   const logger = new Lines();
-  const launch = async (n: number, ...machines: Machine[]) => {
+  const launch = async (n: number, ...modules: Module[]) => {
     await all[n]?.close();
-    return (all[n] = await start({ ...optionsOf(n), machines, logger, timeoutMs: 30_000 }));
+    return (all[n] = await start({ ...optionsOf(n), modules, logger, timeoutMs: 30_000 }));
   };
-  const deploy = async (n: number, ...machines: Machine[]) => {
-    const db = await launch(n, ...machines);
+  const deploy = async (n: number, ...modules: Module[]) => {
+    const db = await launch(n, ...modules);
     await db.ready();
     return db;
   };
@@ -122,7 +122,7 @@ test("store rule 360: while a unique field is renamed, a command that keeps it d
       return { mail: email, visits: 0 };
     })
     .unique("byMail", "mail");
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: { users: renamed },
     commands: {
       visit: ({ users }, key: string) => users.set(key, { mail: "", ...users.get(key), visits: 1 }),
@@ -139,8 +139,8 @@ test("store rule 360: while a unique field is renamed, a command that keeps it d
   expect((await db.get("shop/users/u9999")).value).toEqual({ mail: "u9999", visits: 1 });
 });
 
-test("store rule 385: all machines work if the instances with a subset of them are deployed first", async () => {
-  const billing = defineMachine("billing", { commands: { pay: () => "paid" } });
+test("store rule 385: all modules work if the instances with a subset of them are deployed first", async () => {
+  const billing = defineModule("billing", { commands: { pay: () => "paid" } });
   const { first, deploy } = await service(billing);
   await first.use(billing).pay();
 
@@ -167,8 +167,8 @@ test("store rule 380: start-up code outlasts a check that is longer than the def
     "same",
     (row: User) => row,
   );
-  const machines = [defineMachine("shop", { tables: { users } })];
-  const db = await start({ ...optionsOf(3), machines, timeoutMs: 1900 });
+  const modules = [defineModule("shop", { tables: { users } })];
+  const db = await start({ ...optionsOf(3), modules, timeoutMs: 1900 });
   await expect
     .poll(async () => (await db.member.status()).leader, { timeout: 10_000 })
     .toBeDefined();

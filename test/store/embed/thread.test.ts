@@ -115,10 +115,10 @@ test("embed rejects with the error of the thread's first start, and frees the fo
 
 const HOARDER = {
   "hoard.js": `
-    import { defineMachine } from "quorate";
+    import { defineModule } from "quorate";
 
     const kept = [];
-    export const hoard = defineMachine("hoard", {
+    export const hoard = defineModule("hoard", {
       tables: {},
       queries: {
         grow() {
@@ -133,7 +133,7 @@ const HOARDER = {
     let isFull = false;
     const error = (text) => ((isFull = true), console.log(text));
     const db = await embed({
-      machines: new URL("./hoard.js", import.meta.url),
+      modules: new URL("./hoard.js", import.meta.url),
       maxHeapBytes: 64 * 2 ** 20,
       commandTimeoutMs: 10_000,
       logger: { info() {}, warn: console.log, error },

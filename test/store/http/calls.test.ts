@@ -325,19 +325,19 @@ test("a workflow shows its steps, and gets a repeated signal once @slow", async 
   expect(await front.call("jobs/send", signal)).toEqual({ status: "not-found" });
 });
 
-test("a machine runs commands and queries, a query writes nothing, and an error has the status 422", async () => {
+test("a module runs commands and queries, a query writes nothing, and an error has the status 422", async () => {
   const { members, front, client } = await start();
-  const reserve = { machine: "seats", name: "reserve", arguments: ["A1", "ann"] };
+  const reserve = { module: "seats", name: "reserve", arguments: ["A1", "ann"] };
 
-  expect(await front.call("machines/call", reserve)).toEqual({ index, value: "ann" });
+  expect(await front.call("modules/call", reserve)).toEqual({ index, value: "ann" });
 
   expect(await client.use(seats).owner("A1")).toBe("ann");
-  const query = { machine: "seats", name: "owner", arguments: ["A1"] };
+  const query = { module: "seats", name: "owner", arguments: ["A1"] };
   const entries = await members.entriesOf(async () =>
-    expect(await front.call("machines/call", query)).toEqual({ index, value: "ann" }),
+    expect(await front.call("modules/call", query)).toEqual({ index, value: "ann" }),
   );
   expect(entries).toBe(0);
-  expect(await front.post("machines/call", reserve)).toMatchObject({
+  expect(await front.post("modules/call", reserve)).toMatchObject({
     status: 422,
     body: {
       code: "TAKEN",
@@ -346,7 +346,7 @@ test("a machine runs commands and queries, a query writes nothing, and an error 
       fields: { owner: "ann", cause: { $error: true, name: "RangeError", message: "full" } },
     },
   });
-  expect(await front.post("machines/call", { machine: "none", name: "x" })).toMatchObject({
+  expect(await front.post("modules/call", { module: "none", name: "x" })).toMatchObject({
     status: 422,
     body: { message: expect.stringContaining("no instance has the command none.x") as string },
   });
@@ -401,8 +401,8 @@ test("a duplicate in a unique index gets 409, whichever call writes it", async (
   const answers = [
     await front.post("keys/put", put),
     await front.post("transaction", { then: [{ type: "put", ...put }] }),
-    await front.post("machines/call", {
-      machine: "seats",
+    await front.post("modules/call", {
+      module: "seats",
       name: "signUp",
       arguments: ["bob", "x"],
     }),

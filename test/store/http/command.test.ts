@@ -45,7 +45,7 @@ async function startStore(secret?: string) {
     id: "n1",
     members,
     ...parts,
-    ...kvStore({ machines: [seats], commandTimeoutMs: 60_000 }),
+    ...kvStore({ modules: [seats], commandTimeoutMs: 60_000 }),
   });
   onTestFinished(() => node.stop());
   const client = Client.connect({ endpoints: [address], link: new TcpClientLink({ secret }) });

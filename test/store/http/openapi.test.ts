@@ -6,7 +6,7 @@ import type { SchemaObject, Validator } from "@hyperjump/json-schema/openapi-3-1
 import { expect, onTestFinished, test } from "vitest";
 import { openApiDocument, serveHttp } from "../../../src/store/http/index.ts";
 import { ROUTES } from "../../../src/store/http/routes.ts";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { quorate } from "../../tools/cli/support.ts";
 
@@ -15,7 +15,7 @@ type Body = Readonly<Record<string, unknown>>;
 
 const TOKEN = "a-token-for-the-test-of-the-document";
 
-const seats = defineMachine("seats", {
+const seats = defineModule("seats", {
   tables: { holds: table<string>() },
   commands: {
     reserve({ holds }, seat: string) {
@@ -55,7 +55,7 @@ async function start(): Promise<{
   readonly called: ReadonlySet<string>;
   readonly call: (name: string, body: Body, status?: number, headers?: Body) => Promise<Body>;
 }> {
-  const client = await testCluster({ machines: [seats], commandTimeoutMs: 60_000 });
+  const client = await testCluster({ modules: [seats], commandTimeoutMs: 60_000 });
   onTestFinished(() => client.close());
   const server = await serveHttp(client, { listen: "127.0.0.1:0", token: TOKEN });
   onTestFinished(() => server.close());
@@ -148,7 +148,7 @@ test("real requests and answers of all calls match the document", async () => {
   for (const id of ["done", "dead", "missing"]) await call("jobs/result", { queue, id });
   await call("queues/status", { queue });
 
-  await call("machines/call", { machine: "seats", name: "reserve", arguments: ["A1"] });
+  await call("modules/call", { module: "seats", name: "reserve", arguments: ["A1"] });
   await call("leases/renew", { lease });
   await call("leases/release", { lease });
 
@@ -159,8 +159,8 @@ test("real requests and answers of all calls match the document", async () => {
 
 test("real errors match the document, and it refuses the malformed requests that the server refuses", async () => {
   const { call } = await start();
-  const reserve = { machine: "seats", name: "reserve", arguments: ["A1"] };
-  await call("machines/call", reserve);
+  const reserve = { module: "seats", name: "reserve", arguments: ["A1"] };
+  await call("modules/call", reserve);
   const { lease } = await call("leases/grant", {});
   await call("leases/release", { lease });
 
@@ -173,7 +173,7 @@ test("real errors match the document, and it refuses the malformed requests that
   await call("keys/get", { key: "a" }, 403, { origin: "https://shop.example" });
   await call("leases/renew", { lease }, 410);
   await call("keys/get", { key: "a" }, 415, { "content-type": "text/plain" });
-  expect(await call("machines/call", reserve, 422)).toMatchObject({ fields: { seat: "A1" } });
+  expect(await call("modules/call", reserve, 422)).toMatchObject({ fields: { seat: "A1" } });
 });
 
 test("the document refuses wrong answers, but allows fields of later versions", async () => {

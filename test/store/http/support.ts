@@ -11,14 +11,14 @@ import { httpHandler, serveHttp } from "../../../src/store/http/index.ts";
 import type { HttpServer, HttpServerOptions } from "../../../src/store/http/index.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import { Client, type ClientOptions } from "../../../src/store/client/client.ts";
-import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
+import { defineModule, table } from "../../../src/store/protocol/define-module.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { MemoryNetwork } from "../../../src/raft/transport/memory.ts";
 import { ManualTimers } from "../../support/manual-clock.ts";
 
-export const seats = defineMachine("seats", {
+export const seats = defineModule("seats", {
   tables: { owners: table<string>(), users: table<{ email: string }>().unique("byEmail", "email") },
   commands: {
     reserve({ owners }, seat: string, user: string) {
@@ -81,7 +81,7 @@ export class Members {
         electionTimeoutMs: 400,
         heartbeatIntervalMs: 50,
         clock,
-        ...kvStore({ clock, machines: [seats], commandTimeoutMs: 60_000 }),
+        ...kvStore({ clock, modules: [seats], commandTimeoutMs: 60_000 }),
       });
       members.nodes.push(node);
       onTestFinished(() => node.stop());

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
-import { defineMachine, table } from "../../../src/store/protocol/define-machine.ts";
+import { defineModule, table } from "../../../src/store/protocol/define-module.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { WallTime } from "../../../src/store/state/wall-time.ts";
@@ -12,7 +12,7 @@ import { memoryTables } from "../../../src/raft/tables/memory.ts";
 
 const HOUR = 3_600_000;
 
-const codes = defineMachine("codes", {
+const codes = defineModule("codes", {
   tables: { all: table<string>().count("total") },
   commands: {
     add({ all }, key: string) {
@@ -36,7 +36,7 @@ async function start(size: number) {
         defer: (callback) => clock.defer(callback),
         soon: (callback) => clock.soon(callback),
       };
-      const store = kvStore({ clock: own, machines: [codes] });
+      const store = kvStore({ clock: own, modules: [codes] });
       return { ...store, clock: own } as unknown as JournalOptions;
     },
   });

@@ -1,13 +1,13 @@
-/** Tests the limits on the memory of queries that read much, and of the commands and queries of machines. */
+/** Tests the limits on the memory of queries that read much, and of the commands and queries of modules. */
 
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { Wait } from "../../../src/raft/interfaces/waiting.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { versionedValueCodec } from "../../../src/store/state/record-codecs.ts";
 import { Scans } from "../../../src/store/member/scans.ts";
 import { View, Views } from "../../../src/store/member/views.ts";
-import { Allowance } from "../../../src/store/member/machines/memory-limit.ts";
+import { Allowance } from "../../../src/store/member/modules/memory-limit.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { answerOf } from "../../support/waits.ts";
@@ -70,7 +70,7 @@ function startViews() {
   return { views, put };
 }
 
-describe("the views of machine queries", () => {
+describe("the views of module queries", () => {
   test("store rule 120: a range counts each value that it returns, also one that has changed since", async () => {
     const { views, put } = startViews();
     for (const key of ["m/a", "m/b", "m/c"]) put(key, "old");
@@ -88,10 +88,10 @@ describe("the views of machine queries", () => {
 
   test("store rule 120: the oldest view ends if all views together keep more than 32 MiB", () => {
     const { views, put } = startViews();
-    const all = ["l", "m", "n"].map((machine) => {
-      for (let n = 0; n < 11; n += 1) put(`${machine}/${n}`, LARGE);
-      const view = views.open(machine);
-      for (let n = 0; n < 11; n += 1) put(`${machine}/${n}`, "");
+    const all = ["l", "m", "n"].map((module) => {
+      for (let n = 0; n < 11; n += 1) put(`${module}/${n}`, LARGE);
+      const view = views.open(module);
+      for (let n = 0; n < 11; n += 1) put(`${module}/${n}`, "");
       return view;
     });
 
@@ -110,10 +110,10 @@ test("store rule 120: arrays and objects count as more than their text, but any 
 const read = (values: { get(key: string): string | undefined }, keys: string): number =>
   keys.split("").reduce((sum, key) => sum + (values.get(key)?.length ?? 0), 0);
 
-describe("a machine that reads much", () => {
+describe("a module that reads much", () => {
   let gate = Promise.resolve();
   const reading = { now: 0, peak: 0 };
-  const greedy = defineMachine("greedy", {
+  const greedy = defineModule("greedy", {
     tables: { values: table<string>() },
     commands: { take: ({ values }, keys: string) => read(values, keys) },
     queries: {
@@ -133,7 +133,7 @@ describe("a machine that reads much", () => {
   const KEYS = "0123456789abcdef";
 
   async function start() {
-    const store = { machines: [greedy], commandTimeoutMs: 60_000 };
+    const store = { modules: [greedy], commandTimeoutMs: 60_000 };
     const world = await World.start({}, () => store);
     onTestFinished(async () => void (await world.stop()));
     const [client, { clock }] = [world.client("n1"), world.cluster];
@@ -142,26 +142,26 @@ describe("a machine that reads much", () => {
     for (const key of KEYS) await put(key, key === "0" ? LARGE.slice(KEYS.length + 1) : LARGE);
     await put("x", "");
     await put("y", "v");
-    return { clock, machine: client.use(greedy) };
+    return { clock, module: client.use(greedy) };
   }
 
   test("store rule 120: a command or a query can read 16 MiB, and rejects with RAFT_TOO_LARGE after that @slow", async () => {
-    const { clock, machine } = await start();
+    const { clock, module } = await start();
     const tooLarge = { code: "RAFT_TOO_LARGE" };
 
-    for (const call of [machine.take, machine.look]) {
+    for (const call of [module.take, module.look]) {
       expect(await clock.settle(call(`${KEYS}x`))).toBe(16 * MIB - KEYS.length - 1);
       await expect(clock.settle(call(`${KEYS}y`))).rejects.toMatchObject(tooLarge);
     }
-    await expect(clock.settle(machine.scan())).rejects.toMatchObject(tooLarge);
+    await expect(clock.settle(module.scan())).rejects.toMatchObject(tooLarge);
   });
 
   test("store rule 120: queries that run at the same time share 16 MiB, and all get their answers @slow", async () => {
-    const { clock, machine } = await start();
+    const { clock, module } = await start();
     let open: (() => void) | undefined;
     gate = new Promise((resolve) => (open = resolve));
 
-    const answers = Promise.all(Array.from({ length: 20 }, () => machine.hold("12345")));
+    const answers = Promise.all(Array.from({ length: 20 }, () => module.hold("12345")));
     await clock.advance(300);
     open?.();
 
@@ -171,7 +171,7 @@ describe("a machine that reads much", () => {
 });
 
 describe.each(["key", "index"] as const)("a query that scans by %s and stops early", (by) => {
-  const peeking = defineMachine("peeking", {
+  const peeking = defineModule("peeking", {
     tables: { rows: table<{ n: number; text: string }>().index("byNumber", "n") },
     commands: {},
     queries: {
@@ -191,7 +191,7 @@ describe.each(["key", "index"] as const)("a query that scans by %s and stops ear
   });
 
   test("store rule 120: only the rows that the query has used count for its 16 MiB @slow", async () => {
-    const world = await World.start({}, () => ({ machines: [peeking], commandTimeoutMs: 60_000 }));
+    const world = await World.start({}, () => ({ modules: [peeking], commandTimeoutMs: 60_000 }));
     onTestFinished(async () => void (await world.stop()));
     const [client, { clock }] = [world.client("n1"), world.cluster];
     await clock.settle(client.waitForRelease());
@@ -208,15 +208,15 @@ describe.each(["key", "index"] as const)("a query that scans by %s and stops ear
   });
 });
 
-test("store rule 119: a machine can still read ranges after the process was paused within eight of them @slow", async () => {
-  const counter = defineMachine("counter", {
+test("store rule 119: a module can still read ranges after the process was paused within eight of them @slow", async () => {
+  const counter = defineModule("counter", {
     tables: { values: table<string>() },
     commands: {},
     queries: { count: async ({ values }) => (await values.range()).entries.length },
   });
-  const world = await World.start({}, () => ({ machines: [counter], commandTimeoutMs: 50 }));
+  const world = await World.start({}, () => ({ modules: [counter], commandTimeoutMs: 50 }));
   onTestFinished(async () => void (await world.stop()));
-  const [machine, { clock }] = [world.client("n1").use(counter), world.cluster];
+  const [module, { clock }] = [world.client("n1").use(counter), world.cluster];
   const range = vi.spyOn(View.prototype, "range");
   onTestFinished(() => range.mockRestore());
 
@@ -225,8 +225,8 @@ test("store rule 119: a machine can still read ranges after the process was paus
       for (const end = performance.now() + 150; performance.now() < end;);
       return Promise.resolve({ entries: [], more: false });
     });
-    expect(await clock.settle(machine.count())).toBe(0);
+    expect(await clock.settle(module.count())).toBe(0);
   }
 
-  expect(await clock.settle(machine.count())).toBe(0);
+  expect(await clock.settle(module.count())).toBe(0);
 });

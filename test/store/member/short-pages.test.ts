@@ -1,7 +1,7 @@
 /** Tests that a short page reads only its own rows from the disk. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { LevelTableStore } from "../../../src/raft/tables/level.ts";
@@ -11,7 +11,7 @@ import { plainCodec } from "../../../src/store/state/record-codecs.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 import { World } from "../support/world.ts";
 
-const people = defineMachine("people", {
+const people = defineModule("people", {
   tables: { users: table<{ age: number }>().index("byAge", "age") },
   queries: {
     byKey: ({ users }) => users.range({ limit: 10 }),
@@ -32,7 +32,7 @@ test("a page by key or by index tells its table how many records it needs", asyn
     return tables;
   };
   const world = await World.start({}, () => ({
-    machines: [people],
+    modules: [people],
     tables: spied(memoryTables()),
   }));
   onTestFinished(async () => void (await world.stop()));

@@ -108,14 +108,14 @@ test("each alert has a test, and names a section of the guides", () => {
 test("a member reports what the alerts and the dashboard ask for", async () => {
   const [folder, port] = [await temporaryFolder(), await freePorts()];
   const [[args = []], endpoints] = [clusterArguments(folder, port, ["n1"]), `127.0.0.1:${port}`];
-  const machines = join(folder, "shop.mjs");
+  const modules = join(folder, "shop.mjs");
   writeFileSync(
-    machines,
-    `import { defineMachine, table } from "${pathToFileURL(join(root, "dist/bundles/src/index.js")).href}";
+    modules,
+    `import { defineModule, table } from "${pathToFileURL(join(root, "dist/bundles/src/index.js")).href}";
     const users = table().migrate("first", (row) => row).unique("byEmail", "email");
-    export const shop = defineMachine("shop", { tables: { users } });`,
+    export const shop = defineModule("shop", { tables: { users } });`,
   );
-  await startMember(...args, "--machines", machines, "--health", `127.0.0.1:${port + 1}`).shows(
+  await startMember(...args, "--modules", modules, "--health", `127.0.0.1:${port + 1}`).shows(
     / leader in term /,
   );
   const db = connect({ endpoints });

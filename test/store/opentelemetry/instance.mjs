@@ -21,10 +21,10 @@ const http = createRequire(import.meta.url)("node:http");
 
 // The test ends the lease of the instance that dies, so no lease ends by chance.
 const leaseTtlMs = 600_000;
-const machines = new URL("shop.mjs", import.meta.url);
+const modules = new URL("shop.mjs", import.meta.url);
 const db = await (data === undefined
   ? connect({ endpoints: address, leaseTtlMs, timeoutMs: 60_000 })
-  : embed({ id: "n1", peers: `n1=${address}`, data, machines, leaseTtlMs, timeoutMs: 60_000 }));
+  : embed({ id: "n1", peers: `n1=${address}`, data, modules, leaseTtlMs, timeoutMs: 60_000 }));
 instrument(db);
 
 const order = workflow(async (id, flow) => {

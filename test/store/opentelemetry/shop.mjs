@@ -1,8 +1,8 @@
-/** The machine of `instance.mjs`. */
+/** The module of `instance.mjs`. */
 
-import { defineMachine, table } from "../../../dist/bundles/src/index.js";
+import { defineModule, table } from "../../../dist/bundles/src/index.js";
 
-export const shop = defineMachine("shop", {
+export const shop = defineModule("shop", {
   tables: { orders: table() },
   commands: {
     order({ orders, enqueue }, id) {

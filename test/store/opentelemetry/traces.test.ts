@@ -5,7 +5,7 @@ import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
 import type { NodeTracerConfig, ReadableSpan } from "@opentelemetry/sdk-trace-node";
 import * as conventions from "@opentelemetry/semantic-conventions/incubating";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { defineMachine, table, workflow, type Client } from "../../../src/index.ts";
+import { defineModule, table, workflow, type Client } from "../../../src/index.ts";
 import { partsOf } from "../../../src/store/client/client.ts";
 import { httpHandler } from "../../../src/store/http/index.ts";
 import { instrument } from "../../../src/store/opentelemetry/index.ts";
@@ -16,7 +16,7 @@ const SECRET = "s3cret";
 const [TRACE_ID, SPAN_ID] = ["a1".repeat(16), "b2".repeat(8)];
 const TRACEPARENT = `00-${TRACE_ID}-${SPAN_ID}-01`;
 
-const shop = defineMachine("shop", {
+const shop = defineModule("shop", {
   tables: { orders: table<string>() },
   commands: {
     order({ orders, enqueue }, id: string) {
@@ -44,7 +44,7 @@ async function start({ spanProcessors = [], ...config }: NodeTracerConfig = {}) 
   onTestFinished(() => {
     for (const api of [otel.trace, otel.context, otel.propagation]) api.disable();
   });
-  const db = await testCluster({ machines: [shop] });
+  const db = await testCluster({ modules: [shop] });
   onTestFinished(() => db.close());
   instrument(db);
   const pathOf = ({ name, parentSpanContext: parent }: ReadableSpan): string => {
@@ -607,7 +607,7 @@ describe("HTTP (http rule 18)", () => {
       await post("jobs/enqueue", { queue: "flow", id: "f", data: 1 });
       await post("jobs/send", { queue: "flow", id: "f", name: "go", data: 1 });
       await post("topics/publish", { topic: "news", data: 1 });
-      await post("machines/call", { machine: "shop", name: "order", arguments: ["7"] });
+      await post("modules/call", { module: "shop", name: "order", arguments: ["7"] });
       await post("transaction", { then: [{ type: "enqueue", queue: "q", data: 1 }] });
       await db.advance(0);
 

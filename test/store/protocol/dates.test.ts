@@ -3,7 +3,7 @@
 import { runInNewContext } from "node:vm";
 import { expect, onTestFinished, test, vi } from "vitest";
 import {
-  defineMachine,
+  defineModule,
   defineQueue,
   workflow,
   table,
@@ -69,7 +69,7 @@ test("store rule 170: the deepest date that can be written can be read", () => {
 });
 
 const reminders = defineQueue<{ due: Date }, { sent: Date }>("reminders");
-const diary = defineMachine("diary", {
+const diary = defineModule("diary", {
   tables: { days: table<{ since: Date; until: Date }>() },
   commands: {
     note({ days, enqueue }, until: Date) {
@@ -81,8 +81,8 @@ const diary = defineMachine("diary", {
   queries: { day: ({ days }) => days.get("day") },
 });
 
-test("store rule 170: dates pass through machines, jobs, progress, results, schedules and workflows", async () => {
-  await using db = await testCluster({ machines: [diary], now: new Date("2029-01-01") });
+test("store rule 170: dates pass through modules, jobs, progress, results, schedules and workflows", async () => {
+  await using db = await testCluster({ modules: [diary], now: new Date("2029-01-01") });
   const seen: unknown[] = [];
   void db.queue(reminders).work((job) => (job.progress([job.data.due]), { sent: job.data.due }));
   void db.queue("workflows").work(

@@ -2,8 +2,8 @@
 
 import { assertType, expectTypeOf, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table } from "../../../src/index.ts";
-import type { Client, PlainValue, Machine, Row } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
+import type { Client, PlainValue, Module, Row } from "../../../src/index.ts";
 
 interface Ticket {
   readonly tenant: string;
@@ -36,11 +36,11 @@ test("the compiler checks the names of fields", () => {
   table(schema).unique("a", "mail");
   // @ts-expect-error A string has no fields.
   table<string>().index("a", "length");
-  assertType<Machine>(defineMachine("desk", { tables }));
+  assertType<Module>(defineModule("desk", { tables }));
 });
 
 test("the compiler checks the values in commands and queries", () => {
-  const desk = defineMachine("desk", {
+  const desk = defineModule("desk", {
     tables,
     commands: {
       change({ tickets }) {
@@ -82,11 +82,11 @@ test("the compiler checks the values in commands and queries", () => {
       },
     },
   });
-  assertType<Machine>(desk);
+  assertType<Module>(desk);
 });
 
 test("the compiler checks the values in the table of a client", () => {
-  const desk = defineMachine("desk", { tables });
+  const desk = defineModule("desk", { tables });
   assertType(async (db: Client) => {
     const tickets = db.table(desk, "tickets");
     const row = await tickets.byNumber.get("t", 1, { consistency: "lease" });

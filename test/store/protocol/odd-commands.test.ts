@@ -107,7 +107,7 @@ test.each(ODD_TEXTS)(
       { type: "compare-and-set", key: "k", expected },
       { type: "transaction", when: [], then: [], else: [odd] },
       { ...finish, ends: [{ type: "done", claim: 1, operations: [odd] }] },
-      { type: "call", machine: "m", name: "n", arguments: [{ json }], id: "i" },
+      { type: "call", module: "m", name: "n", arguments: [{ json }], id: "i" },
     ];
     for (const command of commands) expect(() => check(encodeCommand(command))).toThrow(REFUSED);
   },

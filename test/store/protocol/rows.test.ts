@@ -5,7 +5,7 @@ import { type } from "arktype";
 import * as v from "valibot";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
-import { defineMachine, table, type StandardSchema } from "../../../src/index.ts";
+import { defineModule, table, type StandardSchema } from "../../../src/index.ts";
 import {
   inspectRow,
   INVALID_ROW_ADVICE,
@@ -52,7 +52,7 @@ function changed(found: Order | undefined): Order {
 }
 
 async function start(schema: unknown) {
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: {
       orders: table(schema as StandardSchema<Order>)
         .storedAs("carts")
@@ -73,7 +73,7 @@ async function start(schema: unknown) {
         ] as Order[],
     },
   });
-  const db = await testCluster({ machines: [shop] });
+  const db = await testCluster({ modules: [shop] });
   onTestFinished(() => db.close());
   const orders = db.table(shop, "orders");
   /** Reads the row in each way that a client's table has. */
@@ -261,7 +261,7 @@ test("store rule 353: inspectRow names defaults, changed values, and defaults of
 test("store rule 355: two tables cannot have the same stored name", () => {
   const tables = { users: table<number>(), members: table<number>().storedAs("users") };
 
-  expect(() => defineMachine("club", { tables })).toThrow("the stored names of the tables");
+  expect(() => defineModule("club", { tables })).toThrow("the stored names of the tables");
 });
 
 test("store rules 351 to 353: a schema that changes its input in place is noticed", () => {

@@ -68,7 +68,7 @@ const WAYS: Record<string, (value: PlainValue) => unknown> = {
   "a result": (value) => decodeResult(encodeResult(value)),
   "a snapshot": restored,
   "a stored value": (value) => fromStored(toStored(value)),
-  "a result of a machine": (value) => plainCopyOf(value, Infinity),
+  "a result of a module": (value) => plainCopyOf(value, Infinity),
   "a row for its schema": snapshotOf,
   "a row with its hidden fields": (value) => withHidden("", value, value),
   "a field of an error": (value) => errorWith("Error", "", { value }),

@@ -34,7 +34,7 @@ function compareAll(left: readonly unknown[], right: readonly unknown[]): number
   return left.map((value, at) => compare(value, right[at])).find((order) => order !== 0) ?? 0;
 }
 
-const target = { machine: "m", table: "t", isEnforced: true, awaitsMigration: false };
+const target = { module: "m", table: "t", isEnforced: true, awaitsMigration: false };
 const LISTED: IndexDeclaration = { ...target, name: "listed", kind: "index", fields: ["a", "b"] };
 const COUNT: IndexDeclaration = { ...target, name: "count", kind: "count", fields: ["a"] };
 const UNIQUE: IndexDeclaration = { ...target, name: "unique", kind: "unique", fields: ["b"] };

@@ -63,7 +63,7 @@ describe.each<readonly [string, StoreCommand]>([
     },
   ],
   [
-    "the write of a machine",
+    "the write of a module",
     { type: "effects", parts: [{ reads: [], operations: [...deletes, last], outcome }] },
   ],
 ])("a command whose last key is in %s", (_, command) => {
@@ -80,7 +80,7 @@ describe.each<readonly [string, StoreCommand]>([
   });
 });
 
-test("store rule 113: the reads of a machine count, and a key that is named twice counts once", async () => {
+test("store rule 113: the reads of a module count, and a key that is named twice counts once", async () => {
   const { store } = await storeWith(1);
   const reads = [{ key: "last", value: "v" }];
   const effects = { type: "effects", parts: [{ reads, operations: deletes, outcome }] } as const;

@@ -10,7 +10,7 @@ import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { StoreQuery } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
-import { readOf } from "../../../src/store/protocol/machine-calls.ts";
+import { readOf } from "../../../src/store/protocol/module-calls.ts";
 import { toStored } from "../../../src/store/protocol/values.ts";
 import { QueueStore, recordOf } from "../support/queue-store.ts";
 
@@ -19,8 +19,8 @@ const LAST = "m/a/9";
 const OTHER = { type: "put", key: "other", value: 1 } as const;
 
 const countOf = (table: string) =>
-  ({ machine: "m", table, name: "all", kind: "count", fields: [] }) as const;
-const UNIQUE = { machine: "m", table: "a", name: "byId", kind: "unique", fields: ["id"] } as const;
+  ({ module: "m", table, name: "all", kind: "count", fields: [] }) as const;
+const UNIQUE = { module: "m", table: "a", name: "byId", kind: "unique", fields: ["id"] } as const;
 
 /** A store that may end two things of each kind per tick. */
 class Slow extends QueueStore {

@@ -1,6 +1,6 @@
-/** Two versions of a machine. The new code reads both shapes of the total, and writes one that the old code takes for 0. */
+/** Two versions of a module. The new code reads both shapes of the total, and writes one that the old code takes for 0. */
 
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 
 type Total = number | { cents: number };
 
@@ -25,7 +25,7 @@ function billing(
   read: (total: Total) => number,
   write: (cents: number) => Total,
 ) {
-  return defineMachine("billing", {
+  return defineModule("billing", {
     version,
     tables: { totals: table<Total>() },
     commands: {

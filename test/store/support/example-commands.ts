@@ -302,7 +302,7 @@ export const EXAMPLES: {
         lease: 1,
         request: 2,
         end: { type: "done", claim: 3, operations: [] },
-        machine: "m",
+        module: "m",
         name: "n",
         arguments: [],
         id: "i",
@@ -324,15 +324,15 @@ export const EXAMPLES: {
   ],
   call: [
     [
-      { type: "call", machine: "m", name: "n", arguments: [1, undefined], id: "i" },
+      { type: "call", module: "m", name: "n", arguments: [1, undefined], id: "i" },
       "04 95 a463616c6c a16d a16e 9201d40000 a169",
     ],
     [
-      { type: "call", machine: "m", name: "n", arguments: [], id: "i", trace: TRACE },
+      { type: "call", module: "m", name: "n", arguments: [], id: "i", trace: TRACE },
       `04 96 a463616c6c a16d a16e 90 a169 d93a${Buffer.from(TRACE).toString("hex")}`,
     ],
     [
-      { type: "call", machine: "m", name: "n", arguments: [], id: "i", isUntyped: true },
+      { type: "call", module: "m", name: "n", arguments: [], id: "i", isUntyped: true },
       "04 97 a463616c6c a16d a16e 90 a169 d40000 c3",
     ],
   ],
@@ -373,7 +373,7 @@ export const EXAMPLES: {
         type: "declare-indexes",
         indexes: [
           {
-            machine: "m",
+            module: "m",
             table: "t",
             name: "n",
             kind: "unique",
@@ -399,7 +399,7 @@ export const EXAMPLES: {
         type: "begin-release",
         release: {
           id: "r",
-          machines: [{ name: "m", version: "2" }],
+          modules: [{ name: "m", version: "2" }],
           commands: ["m/c"],
           queries: [],
           tables: [{ prefix: "m/t/", migrations: ["a"] }],

@@ -1,7 +1,7 @@
-/** Real members with a simulated network and clock, whose machines a test replaces. */
+/** Real members with a simulated network and clock, whose modules a test replaces. */
 
 import { onTestFinished } from "vitest";
-import type { Machine } from "../../../src/index.ts";
+import type { Module } from "../../../src/index.ts";
 import { MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
@@ -10,22 +10,22 @@ import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
 import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { seededRandom } from "../../support/random.ts";
 
-/** Starts members with these machines. */
+/** Starts members with these modules. */
 export async function start(
-  machines: readonly Machine[],
+  modules: readonly Module[],
   { size = 3, indexRows = STORE_BOUNDS.indexRows } = {},
 ) {
   /** The types of messages that never arrive. */
   const lost = new Set<string>();
   const cluster = Cluster.prepare({ size, policy: ({ type }) => (lost.has(type) ? [] : [2]) });
   const { clock, network } = cluster;
-  const optionsOf = (own: readonly Machine[]) =>
+  const optionsOf = (own: readonly Module[]) =>
     storeOfBuild(
       FORMAT_VERSION,
-      { clock, machines: own, runCommands: (run) => run() },
+      { clock, modules: own, runCommands: (run) => run() },
       { ...STORE_BOUNDS, indexRows },
     ) as unknown as JournalOptions;
-  for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(machines));
+  for (const id of cluster.ids) await cluster.boot(id, undefined, optionsOf(modules));
   const clients: Client[] = [];
   const connect = (id: string): Client => {
     const link = network.clientLink(`client ${clients.length}`);
@@ -45,7 +45,7 @@ export async function start(
   const db = connect("n1");
   const done = <Value>(call: Promise<Value>) => clock.settle(call);
   const failure = (call: Promise<unknown>) => done(call.catch((error: unknown) => error));
-  const deploy = async (id: string, own: readonly Machine[], downMs = 0): Promise<void> => {
+  const deploy = async (id: string, own: readonly Module[], downMs = 0): Promise<void> => {
     if (cluster.server(id).isUp) await cluster.shutDown(id);
     await clock.advance(downMs);
     await cluster.boot(id, undefined, optionsOf(own));
@@ -54,13 +54,12 @@ export async function start(
   const lead = async (id: string): Promise<void> => {
     await failure((await cluster.leader()).transferLeadership(id));
   };
-  const join = async (id: string, own: readonly Machine[], learner: boolean): Promise<void> => {
+  const join = async (id: string, own: readonly Module[], learner: boolean): Promise<void> => {
     const place = { members: undefined, join: ["n1:1"], address: `${id}:1` };
     await cluster.boot(id, new MemoryDisk(), { ...optionsOf(own), ...place });
     await done(db.changeMembers({ add: [{ id, address: `${id}:1`, learner }] }));
   };
-  /** Returns the version of the first machine of the active release. */
-  const activeVersion = async () =>
-    Number((await done(db.listReleases()))[0]?.machines[0]?.version);
+  /** Returns the version of the first module of the active release. */
+  const activeVersion = async () => Number((await done(db.listReleases()))[0]?.modules[0]?.version);
   return { cluster, clock, db, connect, done, failure, deploy, lead, join, activeVersion, lost };
 }

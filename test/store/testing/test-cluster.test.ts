@@ -5,7 +5,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { setTimeout as realSleep } from "node:timers/promises";
 import { afterEach, describe, expect, test, vi } from "vitest";
-import { defineMachine, defineQueue, table } from "../../../src/index.ts";
+import { defineModule, defineQueue, table } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { newBilling, oldBilling } from "../support/billing.ts";
 
@@ -15,7 +15,7 @@ const DAY = 24 * HOUR;
 const now = new Date("2030-01-01T00:00:00Z");
 
 const expiry = defineQueue<{ seat: string }>("expiry");
-const seats = defineMachine("seats", {
+const seats = defineModule("seats", {
   tables: { holds: table<string>() },
   commands: {
     reserve({ holds, enqueue }, seat: string, user: string) {
@@ -52,7 +52,7 @@ describe.each(["real", "fake"])("a test cluster with %s timers", (timers) => {
 
   test("a reservation survives a crash of the leader, and its job ends it after ten minutes", async () => {
     if (timers === "fake") vi.useFakeTimers();
-    await using db = await testCluster({ machines: [seats] });
+    await using db = await testCluster({ modules: [seats] });
     const shop = db.use(seats);
     void db.queue("expiry").work(() => shop.expire("A1"));
 
@@ -67,8 +67,8 @@ describe.each(["real", "fake"])("a test cluster with %s timers", (timers) => {
   test("commands see the time of the cluster and repeatable random numbers, and other code does not @slow", async () => {
     if (timers === "fake") vi.useFakeTimers();
     const before = [Date, Math.random];
-    await using db = await testCluster({ machines: [seats], now });
-    await using other = await testCluster({ machines: [seats], now });
+    await using db = await testCluster({ modules: [seats], now });
+    await using other = await testCluster({ modules: [seats], now });
 
     await db.advance(DAY);
     const seen = await db.use(seats).look();
@@ -271,7 +271,7 @@ test("a test cluster works if node:test has faked the timers before the import, 
 
 test("a command that loops forever is rejected, and Date and Math.random are restored @slow", async () => {
   const before = [Date, Math.random];
-  await using db = await testCluster({ machines: [seats], commandTimeoutMs: 100 });
+  await using db = await testCluster({ modules: [seats], commandTimeoutMs: 100 });
 
   await expect(db.use(seats).spin()).rejects.toThrow("seats.spin was interrupted");
 
@@ -279,7 +279,7 @@ test("a command that loops forever is rejected, and Date and Math.random are res
 });
 
 test("store rule 341: a command that gets no processor time succeeds, with the same random numbers @slow", async () => {
-  const dice = defineMachine("dice", {
+  const dice = defineModule("dice", {
     commands: {
       roll(_, stallMs: number) {
         const number = Math.random();
@@ -289,7 +289,7 @@ test("store rule 341: a command that gets no processor time succeeds, with the s
     },
   });
   const rolls = async (stallMs: number) => {
-    await using db = await testCluster({ machines: [dice] });
+    await using db = await testCluster({ modules: [dice] });
     return await Promise.all([0, stallMs, 0].map((ms) => db.use(dice).roll(ms)));
   };
 
@@ -298,7 +298,7 @@ test("store rule 341: a command that gets no processor time succeeds, with the s
 
 test("store rule 341: a command that computes too long fails, although a stall has given it more real time @slow", async () => {
   let runs = 0;
-  const slow = defineMachine("slow", {
+  const slow = defineModule("slow", {
     commands: {
       compute() {
         // The first three runs hardly run until they are interrupted.
@@ -308,7 +308,7 @@ test("store rule 341: a command that computes too long fails, although a stall h
       },
     },
   });
-  await using db = await testCluster({ machines: [slow], commandTimeoutMs: 10 });
+  await using db = await testCluster({ modules: [slow], commandTimeoutMs: 10 });
 
   await expect(db.use(slow).compute()).rejects.toMatchObject({ code: "RAFT_COMMAND_FAILED" });
 });
@@ -324,17 +324,17 @@ test("invalid options and times are refused", async () => {
 
 test("deploy runs two versions side by side, and calls take no time (store rule 153) @slow", async () => {
   const [old, next] = [oldBilling(1), newBilling(2)];
-  await using db = await testCluster({ machines: [old] });
+  await using db = await testCluster({ modules: [old] });
   const { add, total } = db.use(old);
   const seen = [];
 
-  for (const [machine, members] of [
+  for (const [module, members] of [
     [next, 1],
     [old, 1],
     [next, 2],
     [next, 3],
   ] as const) {
-    await db.deploy([machine], { members });
+    await db.deploy([module], { members });
     await add(100);
     await db.killLeader();
     await add(100);
@@ -352,13 +352,13 @@ test("deploy runs two versions side by side, and calls take no time (store rule 
 test("store rule 403: commands and queries in a test cluster see no caller's context", async () => {
   const tenant = new AsyncLocalStorage<string>();
   const look = () => tenant.getStore() ?? "none";
-  const machine = defineMachine("tenants", {
+  const module = defineModule("tenants", {
     tables: { rows: table<number>() },
     commands: { write: look },
     queries: { now: look, later: ({ rows }) => rows.range().then(look) },
   });
-  await using db = await tenant.run("first", () => testCluster({ machines: [machine] }));
-  const calls = db.use(machine);
+  await using db = await tenant.run("first", () => testCluster({ modules: [module] }));
+  const calls = db.use(module);
 
   const seen = await tenant.run("ann", () =>
     Promise.all([calls.write(), calls.now(), calls.later()]),
@@ -371,10 +371,10 @@ test("store rule 403: a query sees no context if a request has loaded the librar
   const script = `
     const tenant = new (require("node:async_hooks").AsyncLocalStorage)();
     tenant.run("ann", async () => {
-      const [{ defineMachine }, { testCluster }] = [require("quorate"), require("quorate/testing")];
-      const machine = defineMachine("tenants", { queries: { look: () => tenant.getStore() ?? "none" } });
-      const db = await testCluster({ machines: [machine] });
-      console.log(await db.use(machine).look(), tenant.getStore());
+      const [{ defineModule }, { testCluster }] = [require("quorate"), require("quorate/testing")];
+      const module = defineModule("tenants", { queries: { look: () => tenant.getStore() ?? "none" } });
+      const db = await testCluster({ modules: [module] });
+      console.log(await db.use(module).look(), tenant.getStore());
       await db.close();
     });`;
 
@@ -389,7 +389,7 @@ test("store rule 403: a query sees no context if a request has loaded the librar
 
 test("store rule 403: a test cluster fails a query that depends on more than its arguments and tables", async () => {
   let runs = 0;
-  const machine = defineMachine("moody", {
+  const module = defineModule("moody", {
     tables: { rows: table<number>() },
     queries: {
       counter: () => (runs += 1),
@@ -401,9 +401,9 @@ test("store rule 403: a test cluster fails a query that depends on more than its
       },
     },
   });
-  await using db = await testCluster({ machines: [machine], now });
+  await using db = await testCluster({ modules: [module], now });
 
-  for (const [name, query] of Object.entries(db.use(machine)))
+  for (const [name, query] of Object.entries(db.use(module)))
     await expect(query()).rejects.toMatchObject({
       code: "RAFT_QUERY_FAILED",
       message: expect.stringContaining(`moody.${name} gave two answers`),

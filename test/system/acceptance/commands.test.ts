@@ -3,7 +3,7 @@
 import { fork, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { connect, defineMachine, table } from "../../../src/index.ts";
+import { connect, defineModule, table } from "../../../src/index.ts";
 import { IDS, memberEnvironment } from "../../support/example.ts";
 import { endpointsFrom, freePorts, temporaryFolder } from "../../tools/cli/support.ts";
 
@@ -12,8 +12,8 @@ vi.setConfig({ testTimeout: 600_000 });
 const LONG_TIMEOUT = { timeout: 180_000, interval: 20 };
 const [CALLERS, KEYS] = [300, 200];
 
-/** The same as `counter-machine.mjs`, with types. A client does not run the functions. */
-const counter = defineMachine("counter", {
+/** The same as `counter-module.mjs`, with types. A client does not run the functions. */
+const counter = defineModule("counter", {
   tables: { counts: table<number>() },
   commands: { add: (_tables, key: string, padding: string) => ({ key, count: 0, padding }) },
 });

@@ -2,6 +2,6 @@
 
 import { embed } from "../../../dist/bundles/src/index.js";
 
-const db = await embed({ machines: new URL("counter-machine.mjs", import.meta.url) });
+const db = await embed({ modules: new URL("counter-module.mjs", import.meta.url) });
 await db.ready();
 process.send({});

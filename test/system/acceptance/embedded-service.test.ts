@@ -8,7 +8,7 @@ import { execFile } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { connect, defineMachine, table } from "../../../src/index.ts";
+import { connect, defineModule, table } from "../../../src/index.ts";
 import { MemberClient } from "../../../src/raft/client/index.ts";
 import type { Client } from "../../../src/store/client/client.ts";
 import { freePorts, LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
@@ -274,9 +274,9 @@ test("a rolling deployment that changes a command leaves all members with the sa
   expect(buyers.failures.join("\n")).toBe("");
 });
 
-/** The next test adds this machine to the example. Its outside client needs only the names of the commands. */
+/** The next test adds this module to the example. Its outside client needs only the names of the commands. */
 const FAULTY = `
-  export const faulty = defineMachine("faulty", {
+  export const faulty = defineModule("faulty", {
     tables: { notes: table<string>() },
     commands: {
       throws({ notes }) { notes.set("a", "b"); null.seat; },
@@ -286,7 +286,7 @@ const FAULTY = `
     },
   });`;
 
-const faulty = defineMachine("faulty", {
+const faulty = defineModule("faulty", {
   tables: { notes: table<string>() },
   commands: { throws() {}, waits() {}, stores(_context, _text: string) {}, loops() {} },
 });

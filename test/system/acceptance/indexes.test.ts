@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { connect, defineMachine, isRaftError, table, type Client } from "../../../src/index.ts";
+import { connect, defineModule, isRaftError, table, type Client } from "../../../src/index.ts";
 import { IDS, memberEnvironment } from "../../support/example.ts";
 import { seededRandom } from "../../support/random.ts";
 import {
@@ -25,8 +25,8 @@ const CITIES = ["Bern", "Berne", "Lagos", "Lima"];
 
 type User = { email: string; city: string; since: number };
 
-/** The same as release 2 of `people-machine.mjs`, with types. A client does not run the functions. */
-const people = defineMachine("people", {
+/** The same as release 2 of `people-module.mjs`, with types. A client does not run the functions. */
+const people = defineModule("people", {
   version: 2,
   tables: {
     users: table<User>()

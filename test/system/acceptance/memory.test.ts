@@ -31,7 +31,7 @@ import type { Request, StartOptions } from "../process/small-heap.ts";
 const TIMEOUT_MS = 30 * 60_000;
 const EMBEDDED = fileURLToPath(new URL("../process/embedded-member.mjs", import.meta.url));
 const HALTING = fileURLToPath(new URL("../process/halting-member.mjs", import.meta.url));
-const INDEXED = fileURLToPath(new URL("../process/indexed-machine.mjs", import.meta.url));
+const INDEXED = fileURLToPath(new URL("../process/indexed-module.mjs", import.meta.url));
 
 /** The data of a job needs the most memory if one character makes V8 keep all others in two bytes. */
 const DATA = JSON.stringify("語".padEnd(16_380, "d"));
@@ -473,7 +473,7 @@ describe("all at once", () => {
   });
 });
 
-describe("machines", () => {
+describe("modules", () => {
   const objects = { json: `[${"{},".repeat(MIB / 3 - 2)}{}]` };
 
   for (const [kind, value] of [
@@ -482,7 +482,7 @@ describe("machines", () => {
   ] as const) {
     const put = (n: number) => ({ type: "put", key: `greedy/values/${n}`, value }) as const;
 
-    attack(`commands and queries of a machine that read large ${kind}`, async (clients) => {
+    attack(`commands and queries of a module that read large ${kind}`, async (clients) => {
       await clients.sendEach(30, put, 4);
       for (const count of [1, 3, 30]) {
         const firstOf = (n: number) => n % (31 - count);
@@ -500,7 +500,7 @@ describe("machines", () => {
       await clients.sendEach(300, (n) => call("fill", n, 3));
     });
 
-    attack(`slow queries of a machine while large ${kind} change`, async (clients) => {
+    attack(`slow queries of a module while large ${kind} change`, async (clients) => {
       await clients.sendEach(3, put);
       const queries = clients.flood(
         1,
@@ -532,7 +532,7 @@ function row(n: number, round: number, rest = "0") {
 }
 
 describe("indexes", () => {
-  const index = { machine: "greedy", table: "values", name: "abdc", kind: "index" } as const;
+  const index = { module: "greedy", table: "values", name: "abdc", kind: "index" } as const;
   const page = {
     ...index,
     fields: index.name.split(""),
@@ -548,7 +548,7 @@ describe("indexes", () => {
       const states = async () => (await clients.kv.listIndexes()).map(({ state }) => state);
       const longTimeout = { timeout: TIMEOUT_MS, interval: 1000 };
       await inBulk(clients, count / 2, (n) => row(n, 0, rest), size);
-      await member.start({ machines: INDEXED });
+      await member.start({ modules: INDEXED });
       await expect.poll(states, longTimeout).toEqual(times(8, () => "ready"));
 
       const lease = { id: await clients.grant() };

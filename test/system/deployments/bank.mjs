@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { hostname } from "node:os";
 import { z } from "zod";
-import { defineMachine, table, workflow } from "../../../dist/bundles/src/index.js";
+import { defineModule, table, workflow } from "../../../dist/bundles/src/index.js";
 
 const has = (edit) => process.env.EDITS.split(" ").includes(edit);
 const address = has("mail") ? "mail" : "email";
@@ -27,7 +27,7 @@ const name = has("renamed") ? "customers" : "accounts";
 const change = ({ [name]: accounts }, key, fields) =>
   void accounts.set(key, { ...accounts.get(key), ...fields });
 
-export const bank = defineMachine("bank", {
+export const bank = defineModule("bank", {
   version: has("version") ? "2" : "1",
   tables: { [name]: rows },
   commands: {

@@ -5,9 +5,9 @@ import { hostname } from "node:os";
 import { setTimeout as pause } from "node:timers/promises";
 import { embed, workflow } from "../../../dist/bundles/src/index.js";
 
-const machines = "EDITS" in process.env ? new URL("bank.mjs", import.meta.url) : undefined;
-const bank = machines && (await import(machines));
-const db = await embed({ machines });
+const modules = "EDITS" in process.env ? new URL("bank.mjs", import.meta.url) : undefined;
+const bank = modules && (await import(modules));
+const db = await embed({ modules });
 const stopping = new AbortController();
 const { signal } = stopping;
 process.once("SIGTERM", () => stopping.abort());

@@ -331,11 +331,11 @@ describe("the pods run an image with an earlier tag", () => {
   });
 });
 
-/** Lets the service count with a command of `machines.mjs`. */
-const ADD_MACHINE = `cp "${ROOT}/test/system/kubernetes/machines.mjs" .
-  echo 'COPY machines.mjs ./' >> Dockerfile
-  echo 'import { shop } from "./machines.mjs";' >> server.mjs
-  sed -i.bak 's/embed({/& machines: new URL("machines.mjs", import.meta.url),/; s/db.increment/db.use(shop).increment/' server.mjs`;
+/** Lets the service count with a command of `modules.mjs`. */
+const ADD_MODULE = `cp "${ROOT}/test/system/kubernetes/modules.mjs" .
+  echo 'COPY modules.mjs ./' >> Dockerfile
+  echo 'import { shop } from "./modules.mjs";' >> server.mjs
+  sed -i.bak 's/embed({/& modules: new URL("modules.mjs", import.meta.url),/; s/db.increment/db.use(shop).increment/' server.mjs`;
 
 drill(
   "a harmful release halts its rollout, and is undone",
@@ -352,8 +352,8 @@ drill(
       await untilWhole(pods);
       expect(await pods.pods()).toEqual(before);
     };
-    await buildImages(() => "shop:machine", [SERVICE], ADD_MACHINE);
-    await pods.run("kubectl set image deployment shop shop=shop:machine", status);
+    await buildImages(() => "shop:module", [SERVICE], ADD_MODULE);
+    await pods.run("kubectl set image deployment shop shop=shop:module", status);
     await untilWhole(pods);
 
     await undisturbed(pods, context, async () => {

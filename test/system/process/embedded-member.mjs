@@ -5,6 +5,6 @@ import { parseArgs } from "node:util";
 import { embed } from "../../../dist/bundles/src/index.js";
 
 const text = { type: "string" };
-const options = { id: text, peers: text, data: text, machines: text };
+const options = { id: text, peers: text, data: text, modules: text };
 const { values } = parseArgs({ options, allowPositionals: true });
-await embed({ ...values, machines: pathToFileURL(values.machines) });
+await embed({ ...values, modules: pathToFileURL(values.modules) });

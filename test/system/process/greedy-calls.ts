@@ -1,13 +1,13 @@
-/** Calls of `greedy-machine.mjs` that need much memory. */
+/** Calls of `greedy-module.mjs` that need much memory. */
 
 import assert from "node:assert/strict";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
-import type { CallAnswer } from "../../../src/store/protocol/machine-calls.ts";
+import type { CallAnswer } from "../../../src/store/protocol/module-calls.ts";
 import { proposal, times, type Clients } from "./small-heap.ts";
 
 export const target = (name: string, ...all: number[]) =>
-  ({ type: "call", machine: "greedy", name, arguments: all }) as const;
+  ({ type: "call", module: "greedy", name, arguments: all }) as const;
 
 export const call = (name: string, ...all: number[]): StoreCommand => ({
   ...target(name, ...all),

@@ -25,14 +25,14 @@ export const MIB = 2 ** 20;
 /** The time limit of calls in milliseconds. A member needs minutes for some commands. */
 const TIMEOUT_MS = 600_000;
 
-const MACHINES = fileURLToPath(new URL("greedy-machine.mjs", import.meta.url));
+const MODULES = fileURLToPath(new URL("greedy-module.mjs", import.meta.url));
 
 export interface StartOptions {
   /** A program that takes the arguments of `quorate node`. Default: that of this build. */
   readonly program?: string;
   readonly secret?: string;
-  /** The file with the machines. Default: `greedy-machine.mjs`. */
-  readonly machines?: string;
+  /** The file with the modules. Default: `greedy-module.mjs`. */
+  readonly modules?: string;
 }
 
 export class SmallMember {
@@ -67,15 +67,11 @@ export class SmallMember {
   }
 
   /** Kills the process if there is one, and starts another one. */
-  async start({
-    program = PROGRAM,
-    secret,
-    machines = MACHINES,
-  }: StartOptions = {}): Promise<void> {
+  async start({ program = PROGRAM, secret, modules = MODULES }: StartOptions = {}): Promise<void> {
     await this.kill();
     const flags = ["--max-old-space-size=256", "--trace-gc"];
     const env = { ...process.env, QUORATE_SECRET: secret };
-    const command = [...flags, program, ...this.#arguments, "--machines", machines];
+    const command = [...flags, program, ...this.#arguments, "--modules", modules];
     const child = spawn(process.execPath, command, { env });
     this.#child = child;
     let log = "";

@@ -20,10 +20,10 @@ const longMs = 60_000 * Number(process.env["MINUTES"] ?? 0);
 
 const MIN_FAULTS = 4;
 
-const MACHINE = `
-  import { defineMachine, table } from "quorate";
+const MODULE = `
+  import { defineModule, table } from "quorate";
 
-  export const counts = defineMachine("counts", {
+  export const counts = defineModule("counts", {
     tables: { of: table() },
     queries: { count: ({ of }, n) => of.get(String(n)) ?? 0 },
   });`;
@@ -36,8 +36,8 @@ const SERVICE = `
 
   const [own, options] = JSON.parse(process.argv[2]);
   const logger = { info() {}, warn() {}, error() {} };
-  const machines = new URL("./counts.js", import.meta.url);
-  const db = await embed({ ...options, machines, logger });
+  const modules = new URL("./counts.js", import.meta.url);
+  const db = await embed({ ...options, modules, logger });
   const file = openSync("acknowledged", constants.O_RDWR | constants.O_CREAT);
   const noted = (n) => {
     const word = new Uint32Array(1);
@@ -86,7 +86,7 @@ test.for(["lease", "linearizable"])(
   `store rules 150 and 151: no %s read is stale while services are paused and killed (SEED=${seed})`,
   { timeout: longMs + 120_000 },
   async (consistency) => {
-    const cwd = await application({ "counts.js": MACHINE, "main.js": SERVICE });
+    const cwd = await application({ "counts.js": MODULE, "main.js": SERVICE });
     const { optionsOf } = await threeMembers();
     const random = seededRandom(seed);
     const total: Seen = { reads: 0, fromMemory: 0, stale: [] };

@@ -96,7 +96,7 @@ test.each(["embed", "node"])("Ctrl-C makes a leader hand over and stop: %s", asy
 
 test("a locked folder refuses a second member, and another process of the service takes it over after a kill", async () => {
   const address = `127.0.0.1:${await freePorts()}`;
-  const options = { id: "n1", address, data: "locked", machines: ".\\seats.ts" };
+  const options = { id: "n1", address, data: "locked", modules: ".\\seats.ts" };
   const first = service(options);
   await first.shows(/is ready/);
   await new WindowsNode("client.mjs", address, "ann").ends();

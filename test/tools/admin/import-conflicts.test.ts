@@ -3,12 +3,12 @@
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { importFile } from "../../../src/tools/admin/index.ts";
 import { temporaryFolder } from "../cli/support.ts";
 
-const hall = defineMachine("hall", {
+const hall = defineModule("hall", {
   tables: { guests: table<{ seat?: number | string }>().unique("bySeat", "seat") },
 });
 
@@ -22,7 +22,7 @@ const seatsOf = (length: number, seatOf = (at: number) => at): Seats =>
 const SAVED = seatsOf(501);
 
 async function hallWith(present: Seats) {
-  const db = await testCluster({ machines: [hall] });
+  const db = await testCluster({ modules: [hall] });
   onTestFinished(() => db.close());
   const [guests, path] = [db.table(hall, "guests"), join(await temporaryFolder(), "export")];
   const load = (seats: Seats, overwrite = true, more: Seats = {}) => {

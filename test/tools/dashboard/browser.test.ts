@@ -34,7 +34,7 @@ const built = (path: string) =>
   import(new URL(`../../../dist/bundles/${path}`, import.meta.url).href);
 
 beforeAll(async () => {
-  const { defineMachine, embed, table } = (await built("src/index.js")) as typeof Quorate;
+  const { defineModule, embed, table } = (await built("src/index.js")) as typeof Quorate;
   const { dashboardHandler } = (await built("src/tools/admin/index.js")) as typeof Admin;
   const options = { data, logger: silentLogger, timeoutMs: 60_000 };
   db = await embed(options);
@@ -44,11 +44,11 @@ beforeAll(async () => {
   const orders = table<{ paid: boolean; total: number }>()
     .index("byTotal", "paid", "total")
     .unique("oneTotal", "total");
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: { orders },
     queries: { unused: () => 0, used: () => 1 },
   });
-  db = await embed({ ...options, machines: [shop], thread: false });
+  db = await embed({ ...options, modules: [shop], thread: false });
   await fillQueues(db);
   await db.use(shop).used();
   const pages = {
@@ -346,7 +346,7 @@ test("a schedule shows its expression and its next run, and runs now", async () 
   await shows(page, '{format: "pdf"}');
 });
 
-test("a table of a machine has columns, pages and a search by prefix, among 100,000 keys", async () => {
+test("a table of a module has columns, pages and a search by prefix, among 100,000 keys", async () => {
   const page = await visit("#tables");
 
   await expect

@@ -8,7 +8,7 @@ import { text } from "node:stream/consumers";
 import express from "express";
 import { fastify } from "fastify";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { connect, defineMachine, table, workflow, type Client } from "../../../src/index.ts";
+import { connect, defineModule, table, workflow, type Client } from "../../../src/index.ts";
 import { TcpClientLink } from "../../../src/raft/client/index.ts";
 import { RaftError, rejection } from "../../../src/raft/errors.ts";
 import { memoryStorage, RaftNode, TcpTransport } from "../../../src/raft/index.ts";
@@ -20,7 +20,7 @@ import type { Answers, Change, Outcome } from "../../../src/tools/dashboard/api.
 import { fillPage } from "../../../src/tools/dashboard/reading.ts";
 import { freePorts } from "../cli/support.ts";
 
-const desk = defineMachine("desk", {
+const desk = defineModule("desk", {
   tables: {
     tickets: table<{ tenant: string; at: Date | number }>()
       .index("byTenant", "tenant", "at")
@@ -40,7 +40,7 @@ beforeAll(async () => {
     ...member,
     transport,
     logger: silentLogger,
-    ...kvStore({ machines: [desk] }),
+    ...kvStore({ modules: [desk] }),
   });
   await node.waitForLeader();
   db = connect({ endpoints: [address], logger: silentLogger });
@@ -368,7 +368,7 @@ test("a schedule shows its next run, and runs now with its data @slow", async ()
   expect(await pages("schedules", {})).toEqual([names.slice(0, 50), names.slice(50)]);
 });
 
-test("the list of tables has machines and plain tables, also behind many other keys", async () => {
+test("the list of tables has modules and plain tables, also behind many other keys", async () => {
   const { ask } = await mounted();
   await putAll(numbered("sess:", 1000));
   await putAll([...numbered("shop/carts/", 500), "shop/orders/1/a", "shop/stock/1", "site/title"]);

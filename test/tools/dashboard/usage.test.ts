@@ -1,7 +1,7 @@
 /** Tests the sizes of tables, and the counts of calls on the page and in the metrics. */
 
 import { expect, onTestFinished, test } from "vitest";
-import { defineMachine, table } from "../../../src/index.ts";
+import { defineModule, table } from "../../../src/index.ts";
 import { partsOf } from "../../../src/store/client/client.ts";
 import { Metrics } from "../../../src/store/metrics/index.ts";
 import { listCalls, listSizes } from "../../../src/tools/dashboard/usage.ts";
@@ -9,7 +9,7 @@ import { World } from "../../store/support/world.ts";
 
 async function setUp() {
   let busyMs = 0;
-  const shop = defineMachine("shop", {
+  const shop = defineModule("shop", {
     tables: { users: table<{ mail: string }>().unique("byMail", "mail"), counts: table<number>() },
     commands: {
       add: ({ users }, id: string, mail: string) => users.set(id, { mail }),
@@ -21,7 +21,7 @@ async function setUp() {
       wait: (): Promise<void> => new Promise((resolve) => void clock.setTimer(30, resolve)),
     },
   });
-  const world: World = await World.start({ diskMs: () => 5 }, () => ({ machines: [shop] }));
+  const world: World = await World.start({ diskMs: () => 5 }, () => ({ modules: [shop] }));
   const { clock } = world.cluster;
   const now = clock.now.bind(clock);
   clock.now = () => now() + busyMs;
@@ -107,7 +107,7 @@ test("the calls, errors and time of each declared name are counted, and no other
   const { add, slow, parse, wait } = db.use(shop);
   const unknown = {
     type: "call",
-    machine: "shop",
+    module: "shop",
     name: "odd",
     arguments: [],
     id: "1",
@@ -132,7 +132,7 @@ test("the calls, errors and time of each declared name are counted, and no other
     parse: { kind: "query", calls: 2, errors: 1, ms: expect.closeTo(4) },
     wait: { calls: 1, errors: 0, ms: expect.closeTo(30) },
   });
-  const labels = `{member="${leader.id}",kind="command",machine="shop",name="slow"}`;
+  const labels = `{member="${leader.id}",kind="command",module="shop",name="slow"}`;
   expect(metrics.text()).toContain(`quorate_calls_total${labels} 2\n`);
   expect(metrics.text()).toContain(`quorate_call_seconds_total${labels} 0.01`);
   expect(metrics.text()).not.toContain("odd");

@@ -1,8 +1,8 @@
 import { embed } from "quorate";
-import { mail } from "../machines/shop";
+import { mail } from "../quorate/shop";
 
 const root = import.meta.dev || import.meta.prerender ? "." : ".output";
-export const db = await embed({ machines: `${root}/server/machines/shop.ts` });
+export const db = await embed({ modules: `${root}/server/quorate/shop.ts` });
 
 export default defineNitroPlugin(({ hooks }) => {
   hooks.hook("close", () => db.close());

@@ -9,7 +9,7 @@ import type { Ghost } from "../../safety/ghost.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import { indexIn } from "./exactly-once.ts";
-import { CELLS, labelOf, VERSION_CELL } from "../features/ledger/machine.ts";
+import { CELLS, labelOf, VERSION_CELL } from "../features/ledger/module.ts";
 import type { KeyOperation, OwnRead } from "../clients/operation.ts";
 import { textsWrittenBy } from "../model/decoded-commands.ts";
 

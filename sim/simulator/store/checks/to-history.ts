@@ -5,8 +5,8 @@ import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { GoldenCommand } from "../../history/golden-log.ts";
 import type { Call, HistoryValue, Operation, Result, ResultStatus } from "../../history/history.ts";
-import { MACHINE } from "../features/tables/program.ts";
-import { LEDGER_PREFIX } from "../features/ledger/machine.ts";
+import { MODULE } from "../features/tables/program.ts";
+import { LEDGER_PREFIX } from "../features/ledger/module.ts";
 import type { KeyOperation } from "../clients/operation.ts";
 import { isForRandomCommands } from "../clients/random-command.ts";
 import { isCall } from "../../schedule/schedule.ts";
@@ -56,7 +56,7 @@ export function goldenCommand(
   const isOther =
     key !== undefined &&
     (isForRandomCommands(key) ||
-      ["_", LEDGER_PREFIX, `${MACHINE}/`, SEAL_PREFIX].some((prefix) => key.startsWith(prefix)));
+      ["_", LEDGER_PREFIX, `${MODULE}/`, SEAL_PREFIX].some((prefix) => key.startsWith(prefix)));
   const call = command === undefined || isOther ? undefined : callIn(command);
   return call === undefined ? undefined : { index, call };
 }

@@ -109,8 +109,8 @@ export function connect(
   const renewals = new Rng(seed, `renewals of client ${number}`);
   const maxDelayMs = renewals.pick(delaysMs);
   const member = plan.hasBalancer === true ? BALANCER : addressOf(number % nodes);
-  const machines = schedule.callsNewCode === true ? new NearbyQueries(calls, member) : undefined;
-  const handles = handlesOf(calls, number, renewals, maxDelayMs, { bounds: limits, machines });
+  const modules = schedule.callsNewCode === true ? new NearbyQueries(calls, member) : undefined;
+  const handles = handlesOf(calls, number, renewals, maxDelayMs, { bounds: limits, modules });
   return { number, actor, clock, kv, calls, ...handles };
 }
 
@@ -134,7 +134,7 @@ function handlesOf(
   process: number,
   rng: Rng,
   maxDelayMs: number,
-  { bounds, machines }: Pick<StoreCalls, "bounds" | "machines">,
+  { bounds, modules }: Pick<StoreCalls, "bounds" | "modules">,
 ): Handles {
   const delay = (): Promise<void> =>
     new Promise((resolve) => {
@@ -143,7 +143,7 @@ function handlesOf(
   const { clock } = calls.settings;
   /** When the last successful request for each lease was sent. */
   const renewedAt = new Map<LogIndex, number>();
-  const own = Object.assign(storeCalls(calls), { machines });
+  const own = Object.assign(storeCalls(calls), { modules });
   async function call<Command extends StoreCommand>(
     command: Command,
     options?: CallOptions,

@@ -4,7 +4,7 @@ import type { LogIndex } from "../../../../src/raft/core/types.ts";
 import type { StoreCommand, StoreResult } from "../../../../src/store/protocol/commands.ts";
 import type { ClientOperation } from "../../engine/trace.ts";
 import type { OperationType } from "../../schedule/schedule.ts";
-import type { Labels } from "../features/ledger/machine.ts";
+import type { Labels } from "../features/ledger/module.ts";
 import type { Step } from "./process.ts";
 
 export interface KeyOperation extends ClientOperation {

@@ -8,7 +8,7 @@ import type { Confirmation } from "../../../../src/raft/core/types.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import { survivable } from "../../../../src/store/client/jobs/unhandled-rejections.ts";
 import { partsOf, type Client } from "../../../../src/store/client/client.ts";
-import { CallerQueries } from "../../../../src/store/member/machines/caller-queries.ts";
+import { CallerQueries } from "../../../../src/store/member/modules/caller-queries.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import { InProcessReads } from "../../../../src/store/client/in-process-reads.ts";
 import { serveOwnClient } from "../../../../src/store/member/own-client.ts";
@@ -35,7 +35,7 @@ import {
   ledgerOf,
   NOTE_PREFIX,
   type Labels,
-} from "../features/ledger/machine.ts";
+} from "../features/ledger/module.ts";
 import type { KeyOperation, OwnRead } from "./operation.ts";
 
 /** The services read the keys that were written last. */

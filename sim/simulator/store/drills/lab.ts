@@ -114,7 +114,7 @@ export class Lab {
     if (incarnation === undefined || node === undefined) return client;
     const service = { actor: client.actor, kv: client.db, reads: new InProcessReads(client.db) };
     const { calls, leases } = partsOf(client.db);
-    leases.calls.machines = new NearbyQueries(calls, member.address, () => service.reads.isLate);
+    leases.calls.modules = new NearbyQueries(calls, member.address, () => service.reads.isLate);
     attach(this.simulation.scheduler, service, { ...incarnation, node }, 512);
     return client;
   }

@@ -15,8 +15,8 @@ import type { DrillName } from "../../schedule/schedule.ts";
 import { administer } from "./administration.ts";
 import { Lab } from "./lab.ts";
 import { LEASE_TTL_MS } from "../clients/process.ts";
-import { CELLS, cellWith, ledgerOf, NOTE_PREFIX } from "../features/ledger/machine.ts";
-import { shop } from "../features/tours/machine.ts";
+import { CELLS, cellWith, ledgerOf, NOTE_PREFIX } from "../features/ledger/module.ts";
+import { shop } from "../features/tours/module.ts";
 import { itemsOf } from "../features/tours/tour.ts";
 import { makeAllTours } from "../features/tours/tours.ts";
 

@@ -112,7 +112,7 @@ function withCrowds(schedule: Schedule): Schedule {
     shrinks(schedule, ...limits) ? { type: "crowd", key } : [],
   );
   // The ledger has crowds of its own.
-  if (shrinks(schedule, "machineCalls", "conflicts", "viewsLength"))
+  if (shrinks(schedule, "moduleCalls", "conflicts", "viewsLength"))
     programs.push({ type: "ledger", key: STEADY_LEDGER });
   const added = [...programs, ...programs].map((program, at) => ({
     id: firstId + at,

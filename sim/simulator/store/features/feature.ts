@@ -1,6 +1,6 @@
 /** The interface between the simulation of the store and a feature that it uses. */
 
-import type { Machine } from "../../../../src/store/protocol/define-machine.ts";
+import type { Module } from "../../../../src/store/protocol/define-module.ts";
 import type { AppliedBatch } from "../../safety/application-checks.ts";
 import type { Ghost } from "../../safety/ghost.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
@@ -21,8 +21,8 @@ export interface Feature {
     machines: MachineChecks,
     schedule?: Schedule,
   ) => FeatureChecks)[];
-  /** The machines that all members need for the program. */
-  readonly machines?: readonly Machine[];
+  /** The modules that all members need for the program. */
+  readonly modules?: readonly Module[];
   readonly ending?: Ending;
   /** Runs in the process of the ending, before its program. */
   readonly beforeEnding?: (process: Process) => Promise<void>;

@@ -4,8 +4,8 @@
  */
 
 import { pause } from "../../../../src/raft/util/scope.ts";
-import { defineMachine, table } from "../../../../src/store/protocol/define-machine.ts";
-import type { Machine } from "../../../../src/store/protocol/define-machine.ts";
+import { defineModule, table } from "../../../../src/store/protocol/define-module.ts";
+import type { Module } from "../../../../src/store/protocol/define-module.ts";
 import { isDeployed } from "../../schedule/deployment.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 import { SEAL_PREFIX } from "../checks/to-history.ts";
@@ -15,12 +15,12 @@ import type { Feature } from "./feature.ts";
 /** The profile `releases` plans it, with three nodes and no faults. */
 export const seals: Feature = { type: "seal", plan: (schedule) => schedule, program: forge };
 
-export function notaryFor(schedule: Schedule, nowUs: number): Machine | undefined {
+export function notaryFor(schedule: Schedule, nowUs: number): Module | undefined {
   if (!schedule.operations.some(({ type }) => type === "seal")) return undefined;
   const isNew = isDeployed(schedule, nowUs);
   const plain = table<{ code: number }>();
   const guarded = plain.migrate("same", (row: { code: number }) => row).unique("byCode", "code");
-  return defineMachine("notary", { tables: { seals: isNew ? guarded : plain } });
+  return defineModule("notary", { tables: { seals: isNew ? guarded : plain } });
 }
 
 async function* forge({ store, clock, ending }: Process): AsyncGenerator<Step, Step> {

@@ -156,7 +156,7 @@ export class Model {
 
   #keep(session: ModelSession, sequence: number, answer: { result: { status: string } }): void {
     const { result } = answer;
-    // The leader runs the command of the machine again, under the same number.
+    // The leader runs the command of the module again, under the same number.
     if (result.status === "again") return;
     const bytes = roughSizeOf(result);
     const isLarge = bytes > MAX_SMALL_BYTES;

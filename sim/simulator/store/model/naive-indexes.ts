@@ -53,7 +53,7 @@ export class NaiveIndexes {
         this.#update(known, declared);
         continue;
       }
-      const id = `${declared.machine}/#${(this.created += 1)}/`;
+      const id = `${declared.module}/#${(this.created += 1)}/`;
       const state = this.#rowsOf(prefixOf(declared)).size === 0 ? "ready" : "building";
       this.all = [...this.all, { ...declared, state, border: "", rows: 0, id }];
     }
@@ -178,20 +178,10 @@ export class NaiveIndexes {
 
 /** Returns the fields of an index that `listIndexes` shows. */
 export function listingOf(index: Listing): Listing {
-  const {
-    machine,
-    table,
-    name,
-    kind,
-    fields,
-    state,
-    rows,
-    conflicts,
-    isEnforced,
-    awaitsMigration,
-  } = index;
+  const { module, table, name, kind, fields, state, rows, conflicts, isEnforced, awaitsMigration } =
+    index;
   return {
-    machine,
+    module,
     table,
     name,
     kind,
@@ -269,8 +259,8 @@ function covers(index: NaiveIndex, key: string): boolean {
   return key.startsWith(prefixOf(index)) && (index.state === "ready" || key < index.border);
 }
 
-function prefixOf({ machine, table }: IndexTarget): string {
-  return `${machine}/${table}/`;
+function prefixOf({ module, table }: IndexTarget): string {
+  return `${module}/${table}/`;
 }
 
 function isSame(left: IndexTarget, right: IndexTarget): boolean {

@@ -107,7 +107,7 @@ function start(
 function takers(model: NaiveJobs, name: string): readonly NaiveWorker[] {
   const { active, workers } = model;
   const isOther = (part: string) =>
-    active?.machines.some((each) => each.name === part.split("/")[0]) &&
+    active?.modules.some((each) => each.name === part.split("/")[0]) &&
     !migrationMarkOf(active).split(" ").includes(part);
   const differs = ({ migrations }: NaiveWorker) => migrations?.split(" ").some(isOther);
   const isServed = workers.some(

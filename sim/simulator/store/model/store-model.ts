@@ -17,8 +17,8 @@ import { isViolation, violationText } from "../../../../src/store/protocol/index
 import type { Violation } from "../../../../src/store/protocol/indexes.ts";
 import { JOURNAL_IS_FULL, markOf } from "../../../../src/store/protocol/journals.ts";
 import type { Expectation, KeyOperation } from "../../../../src/store/protocol/keys.ts";
-import { readOf } from "../../../../src/store/protocol/machine-calls.ts";
-import type { CallResult, Effects } from "../../../../src/store/protocol/machine-calls.ts";
+import { readOf } from "../../../../src/store/protocol/module-calls.ts";
+import type { CallResult, Effects } from "../../../../src/store/protocol/module-calls.ts";
 import type { Release } from "../../../../src/store/protocol/releases.ts";
 import type {
   KeyOperationResult,
@@ -143,10 +143,10 @@ export class StoreModel {
     return found && fromStored(found.value);
   }
 
-  /** Returns the version of a machine that is active after all entries up to `index`, or 0. */
-  versionAt(machine: string, index: LogIndex): number {
-    const { machines } = this.releases.findLast((each) => each.index <= index)?.release ?? {};
-    return Number(machines?.find(({ name }) => name === machine)?.version ?? 0);
+  /** Returns the version of a module that is active after all entries up to `index`, or 0. */
+  versionAt(module: string, index: LogIndex): number {
+    const { modules } = this.releases.findLast((each) => each.index <= index)?.release ?? {};
+    return Number(modules?.find(({ name }) => name === module)?.version ?? 0);
   }
 
   /** Returns the migrations that a key has passed if it was written at `index`. */
@@ -600,7 +600,7 @@ export class StoreModel {
     for (const read of entries) {
       const index = this.indexes.all.find(({ id }) => read.key.startsWith(id));
       if (index?.state !== "ready" || index.awaitsMigration) return { status: "again" };
-      if (index.kind === "count" && this.#isBehind(`${index.machine}/${index.table}/`))
+      if (index.kind === "count" && this.#isBehind(`${index.module}/${index.table}/`))
         return { status: "again" };
       const found = this.indexes.scan(index).get(read.key);
       if (!deepEqual(read, readOf(read.key, found))) return { status: "again" };

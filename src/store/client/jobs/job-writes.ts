@@ -1,17 +1,17 @@
-/** The `tx` argument of a job handler. It collects the handler's writes and, optionally, one machine command that ends the job. */
+/** The `tx` argument of a job handler. It collects the handler's writes and, optionally, one module command that ends the job. */
 
 import { rejection } from "../../../raft/errors.ts";
 import { throwIfInvalid } from "../../../raft/util/check-options.ts";
-import { machineRule, tablesIn, type Machine } from "../../protocol/define-machine.ts";
+import { moduleRule, tablesIn, type Module } from "../../protocol/define-module.ts";
 import type { RowType } from "../../protocol/rows.ts";
 import type { Table, TableWrites } from "../table.ts";
-import { callOf, type MachineCall } from "../machines.ts";
+import { callOf, type ModuleCall } from "../modules.ts";
 import { CollectedWrites, type TransactionWrites } from "../transactions.ts";
 
 /** The `tx` argument of a job handler. Its writes take effect atomically when the job is recorded as done, or not at all. */
 export interface JobWrites extends TransactionWrites {
   /**
-   * Returns the commands of a machine. A handler can call one command, which runs after the handler has returned and before the handler's
+   * Returns the commands of a module. A handler can call one command, which runs after the handler has returned and before the handler's
    * other writes. The command takes effect only if this attempt still holds the job. If the command throws, the attempt fails. If it
    * conflicts with another write, only the command runs again, not the handler. Calling a second command throws `RAFT_INVALID_COMMAND`.
    *
@@ -22,7 +22,7 @@ export interface JobWrites extends TransactionWrites {
    * });
    * ```
    */
-  use<Definition extends Machine>(machine: Definition): LaterCommands<Definition["commands"]>;
+  use<Definition extends Module>(module: Definition): LaterCommands<Definition["commands"]>;
 }
 
 type LaterCommands<All> = {
@@ -32,7 +32,7 @@ type LaterCommands<All> = {
 };
 
 export class CollectedJobWrites extends CollectedWrites implements JobWrites {
-  call: MachineCall | undefined;
+  call: ModuleCall | undefined;
   readonly #tables: RowType[] = [];
 
   /** The number of migrations of each table that the handler or its command can have written, by its prefix. */
@@ -49,20 +49,20 @@ export class CollectedJobWrites extends CollectedWrites implements JobWrites {
     return super.table(table);
   }
 
-  use<Definition extends Machine>(machine: Definition): LaterCommands<Definition["commands"]> {
-    throwIfInvalid(machineRule("the machine", machine));
-    this.#tables.push(...tablesIn(machine));
-    const methods = Object.keys(machine.commands).map((name) => [
+  use<Definition extends Module>(module: Definition): LaterCommands<Definition["commands"]> {
+    throwIfInvalid(moduleRule("the module", module));
+    this.#tables.push(...tablesIn(module));
+    const methods = Object.keys(module.commands).map((name) => [
       name,
-      (...given: unknown[]) => this.#setCall(callOf(machine.name, name, given)),
+      (...given: unknown[]) => this.#setCall(callOf(module.name, name, given)),
     ]);
     return Object.fromEntries(methods) as LaterCommands<Definition["commands"]>;
   }
 
-  #setCall(call: MachineCall): void {
+  #setCall(call: ModuleCall): void {
     this.checkNotEnded();
     if (this.call !== undefined) {
-      const text = `a job can end with only one command, and it has ${this.call.machine}.${this.call.name} already`;
+      const text = `a job can end with only one command, and it has ${this.call.module}.${this.call.name} already`;
       throw rejection("RAFT_INVALID_COMMAND", `${text}: write one command that does both`);
     }
     this.call = call;

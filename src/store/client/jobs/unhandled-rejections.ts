@@ -9,7 +9,7 @@ import { isPlainObject } from "../../protocol/plain-data.ts";
 /** Number of objects after which the search inside an error ends. It is far above the number of steps in a journal. */
 const MAX_SEARCHED = 100_000;
 
-/** All copies of this module share the marked errors, because only one of them listens. Under tsx, `embed` loads a second copy. */
+/** All copies of this file share the marked errors, because only one of them listens. Under tsx, `embed` loads a second copy. */
 const ERRORS = Symbol.for("quorate.survivable");
 const shared = globalThis as { [ERRORS]?: WeakSet<object> };
 

@@ -10,7 +10,7 @@ import { format, oneOf, optional, trueOrFalse } from "../../../raft/util/check-o
 import { pause } from "../../../raft/util/scope.ts";
 import { identityOf, MAX_FIELD_LENGTH, prefixOf } from "../../protocol/indexes.ts";
 import type { IndexTarget } from "../../protocol/indexes.ts";
-import { tablesIn, type Machine, type MachineTable } from "../../protocol/define-machine.ts";
+import { tablesIn, type Module, type ModuleTable } from "../../protocol/define-module.ts";
 import {
   missingIn,
   newMigrationsIn,
@@ -97,7 +97,7 @@ export interface Source {
 
 export class Check {
   readonly #release: Release;
-  readonly #tables: ReadonlyMap<string, MachineTable>;
+  readonly #tables: ReadonlyMap<string, ModuleTable>;
   readonly #source: Source;
   readonly #clock: Clock;
   readonly #migrating: ReadonlySet<string>;
@@ -105,16 +105,16 @@ export class Check {
   readonly #moved = new Set<string>();
   #samples: Sample[] = [];
   #sampledAt = -Infinity;
-  readonly #coverage = new Map<MachineTable, Coverage>();
+  readonly #coverage = new Map<ModuleTable, Coverage>();
   /** The prefixes of the tables with an impure migration. */
   readonly #impure = new Set<string>();
   /** Number of findings of each kind in each table. */
   #counts = new Map<string, number>();
   #scanned: { readonly table: string; readonly kind: Finding["kind"]; rows: number } | undefined;
 
-  constructor(machines: readonly Machine[], source: Source, clock: Clock) {
-    this.#release = releaseOf(machines);
-    this.#tables = tablesOf(machines);
+  constructor(modules: readonly Module[], source: Source, clock: Clock) {
+    this.#release = releaseOf(modules);
+    this.#tables = tablesOf(modules);
     this.#source = source;
     this.#clock = clock;
     this.#migrating = new Set(
@@ -130,7 +130,7 @@ export class Check {
     return `${activity} rows of ${table}: ${rows} so far`;
   }
 
-  /** Looks for renamed machines and tables, and tries the new migrations on all rows. Returns an early report, if `rows` is not needed for one. */
+  /** Looks for renamed modules and tables, and tries the new migrations on all rows. Returns an early report, if `rows` is not needed for one. */
   async changes(): Promise<Report | undefined> {
     const missing = missingMigration(this.#release, this.#source.record);
     if (missing !== undefined) this.#add("change", missing);
@@ -235,7 +235,7 @@ export class Check {
     return report;
   }
 
-  #hasSchema({ prefix, parse }: MachineTable): boolean {
+  #hasSchema({ prefix, parse }: ModuleTable): boolean {
     return (
       (parse ?? this.#summaryOf(prefix)) !== undefined ||
       this.#source.leader?.schemas.includes(prefix) === true
@@ -300,11 +300,11 @@ export class Check {
       if (!former.includes(prefix) && !(await this.#hasRows(prefix))) empty.push(prefix);
     for (const prefix of empty.length > 0 ? gone : []) {
       if (!(await this.#hasRows(prefix))) continue;
-      const [machine, name] = prefix.split("/");
+      const [module, name] = prefix.split("/");
       const remedies = empty.map((each) =>
-        each.startsWith(`${machine}/`)
-          ? `to rename it within ${machine}, add .storedAs("${name}")`
-          : `to keep its rows, leave it in a machine with the name ${machine}, which is a part of their keys`,
+        each.startsWith(`${module}/`)
+          ? `to rename it within ${module}, add .storedAs("${name}")`
+          : `to keep its rows, leave it in a module with the name ${module}, which is a part of their keys`,
       );
       const text = `the table ${tableName(prefix)} is gone although it has rows, and ${empty.map(tableName).join(" or ")} is new and empty`;
       this.#add("rename", `${text}: ${[...new Set(remedies)].join("; ")}. ${OR_ACCEPT}`);
@@ -317,7 +317,7 @@ export class Check {
   }
 
   async #scan(
-    table: MachineTable,
+    table: ModuleTable,
     kind: Finding["kind"],
     limitMs: number,
     maxRows = Infinity,
@@ -425,7 +425,7 @@ export class Check {
     }
   }
 
-  #addLimit({ prefix }: MachineTable, text: string): void {
+  #addLimit({ prefix }: ModuleTable, text: string): void {
     this.#add("hint", `the check ${text} of ${tableName(prefix)}`);
   }
 
@@ -469,9 +469,9 @@ export class Check {
   }
 }
 
-/** Returns the tables of some machines by their prefixes. */
-export function tablesOf(machines: readonly Machine[]): ReadonlyMap<string, MachineTable> {
-  return new Map(machines.flatMap(tablesIn).map((table) => [table.prefix, table]));
+/** Returns the tables of some modules by their prefixes. */
+export function tablesOf(modules: readonly Module[]): ReadonlyMap<string, ModuleTable> {
+  return new Map(modules.flatMap(tablesIn).map((table) => [table.prefix, table]));
 }
 
 /** Returns the problem if a release lacks a migration that has begun. */

@@ -7,8 +7,8 @@
 
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { KeyChange } from "../../protocol/changes.ts";
-import { indexesOf, tablesIn } from "../../protocol/define-machine.ts";
-import type { Machine, MachineTable } from "../../protocol/define-machine.ts";
+import { indexesOf, tablesIn } from "../../protocol/define-module.ts";
+import type { Module, ModuleTable } from "../../protocol/define-module.ts";
 import { identityOf, prefixOf, type IndexTarget } from "../../protocol/indexes.ts";
 import { inspectRow, lastMigrationOf, passedBy, type Inspection } from "../../protocol/rows.ts";
 import { fromStored, type StoredValue } from "../../protocol/values.ts";
@@ -20,7 +20,7 @@ const CHANGES_PER_TURN = 500;
 const MAX_UNTRIED = 50_000;
 
 export class KeptIndexes {
-  readonly #tables: readonly MachineTable[];
+  readonly #tables: readonly ModuleTable[];
   readonly #indexes: readonly IndexTarget[];
   readonly #releases: Releases;
   readonly #clock: Clock;
@@ -28,11 +28,11 @@ export class KeptIndexes {
   #run: { kept?: readonly string[]; readonly moved: Set<string> } | undefined;
   readonly #untried: KeyChange[] = [];
 
-  constructor(machines: readonly Machine[], releases: Releases, clock: Clock) {
-    this.#tables = machines
+  constructor(modules: readonly Module[], releases: Releases, clock: Clock) {
+    this.#tables = modules
       .flatMap(tablesIn)
       .filter((each) => each.migrations[0] && each.indexes[0]);
-    this.#indexes = machines.flatMap(indexesOf);
+    this.#indexes = modules.flatMap(indexesOf);
     this.#releases = releases;
     this.#clock = clock;
   }
@@ -85,7 +85,7 @@ export class KeptIndexes {
     }
   }
 
-  readonly #isAhead = ({ prefix, migrations }: MachineTable): boolean =>
+  readonly #isAhead = ({ prefix, migrations }: ModuleTable): boolean =>
     migrations.length > (this.#releases.begunFor(prefix)?.length ?? 0);
 }
 

@@ -10,14 +10,14 @@ import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
-import { tablesIn, type MachineTable } from "../../protocol/define-machine.ts";
+import { tablesIn, type ModuleTable } from "../../protocol/define-module.ts";
 import type { AnswerOfMigrations } from "../../protocol/releases.ts";
 import type { GetAnswer, KeyEntry, RangeAnswer } from "../../protocol/results.ts";
 import { inspectRow, passedBy } from "../../protocol/rows.ts";
 import { endOfPrefix, lengthOf } from "../../protocol/values.ts";
 import type { Index, Indexes } from "../../state/indexes.ts";
 import { startOf, type Pass, type Releases } from "../../state/releases.ts";
-import type { Runner } from "../machines/context.ts";
+import type { Runner } from "../modules/context.ts";
 import type { StoreQuery } from "../state-machine.ts";
 import { movedBy } from "./kept-indexes.ts";
 import type { ExtendedCluster } from "../../../raft/interfaces/extension.ts";
@@ -58,7 +58,7 @@ export class MigrationSteps {
   async #prepareAll(cluster: ExtendedCluster): Promise<void> {
     this.#isBusy = true;
     try {
-      for (const table of [...this.#runner.machines.values()].flatMap(tablesIn)) {
+      for (const table of [...this.#runner.modules.values()].flatMap(tablesIn)) {
         const pass = this.#releases.passOf(table.prefix);
         // Another release can have become active meanwhile.
         if (pass === undefined || pass.name !== table.migrations.at(-1)?.name) continue;
@@ -86,7 +86,7 @@ export class MigrationSteps {
     return migrations[at]?.failures.length === 0;
   }
 
-  async #prepare(table: MachineTable, pass: Pass, cluster: ExtendedCluster): Promise<void> {
+  async #prepare(table: ModuleTable, pass: Pass, cluster: ExtendedCluster): Promise<void> {
     const [{ prefix, name }, start] = [pass, startOf(pass)];
     const limit = Math.min(MAX_STEP_ROWS, this.#runner.bounds.indexRows);
     const range = {
@@ -134,7 +134,7 @@ export class MigrationSteps {
    * indexes from `kept` in which an entry changes.
    */
   async #migrate(
-    table: MachineTable,
+    table: ModuleTable,
     { entries, more }: Omit<RangeAnswer, "type">,
     kept: Set<Index>,
     label: string,

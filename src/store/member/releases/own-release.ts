@@ -9,7 +9,7 @@ import type { Announcer, AnnouncingMember } from "../../../raft/interfaces/exten
 import { optional, throwIfInvalid, trueOrFalse } from "../../../raft/util/check-options.ts";
 import type { Rule } from "../../../raft/util/check-options.ts";
 import { attempt } from "../../protocol/error-fields.ts";
-import type { Machine } from "../../protocol/define-machine.ts";
+import type { Module } from "../../protocol/define-module.ts";
 import { RELEASE_KEY, releaseOf, releaseRule } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 import type { GetAnswer, RangeAnswer } from "../../protocol/results.ts";
@@ -32,7 +32,7 @@ const ROWS_PER_TURN = 200;
 const MAX_RELEASE_LENGTH = 128 * 1024;
 
 const announcementRule = fields({
-  /** Missing if the member has no machines. */
+  /** Missing if the member has no modules. */
   release: optional(releaseRule),
   /** Tells this start of the member from earlier ones. */
   run: natural,
@@ -56,13 +56,13 @@ const verdictRule = fields({
 export type Verdict = Accepted<typeof verdictRule>;
 
 export class OwnRelease implements Announcer {
-  /** `undefined` if this member has no machines. */
+  /** `undefined` if this member has no modules. */
   readonly release: Release | undefined;
   announcement = "";
   isReady: boolean;
   /** The reasons why this member is held. */
   findings: readonly string[] = [];
-  readonly machines: readonly Machine[];
+  readonly modules: readonly Module[];
   readonly keptIndexes: KeptIndexes;
   readonly #clock: Clock;
   readonly #run: number;
@@ -76,18 +76,18 @@ export class OwnRelease implements Announcer {
   #asked: { rows: readonly Question[]; resolve: (rows: readonly Reading[]) => void } | undefined;
 
   /** Throws `RAFT_INVALID_OPTION`. */
-  constructor(machines: readonly Machine[], releases: Releases, clock: Clock) {
-    this.keptIndexes = new KeptIndexes(machines, releases, clock);
-    this.machines = machines;
+  constructor(modules: readonly Module[], releases: Releases, clock: Clock) {
+    this.keptIndexes = new KeptIndexes(modules, releases, clock);
+    this.modules = modules;
     this.#clock = clock;
-    this.release = machines.length === 0 ? undefined : releaseOf(machines);
+    this.release = modules.length === 0 ? undefined : releaseOf(modules);
     this.isReady = this.release === undefined;
     this.#run = Math.abs(Math.floor(clock.wallTime()));
     this.#announce();
     const { length } = this.announcement;
-    const text = `the names in all machines must have at most ${MAX_RELEASE_LENGTH} characters together, not ${length}`;
+    const text = `the names in all modules must have at most ${MAX_RELEASE_LENGTH} characters together, not ${length}`;
     throwIfInvalid(
-      length > MAX_RELEASE_LENGTH ? [text] : optional(releaseRule)("machines", this.release),
+      length > MAX_RELEASE_LENGTH ? [text] : optional(releaseRule)("modules", this.release),
     );
   }
 
@@ -161,7 +161,7 @@ export class OwnRelease implements Announcer {
         "linearizable",
       )) as GetAnswer;
       const check = new Check(
-        this.machines,
+        this.modules,
         {
           record: JSON.parse(found?.value as string) as ReleaseRecord,
           rowsOf,

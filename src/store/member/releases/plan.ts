@@ -16,7 +16,7 @@ import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 /** A release that has fallen silent twice within this many milliseconds cannot return through its new commands. Once may be a restart. */
 const DISTRUST_MS = 600_000;
 
-/** A member that has machines, or may have some. */
+/** A member that has modules, or may have some. */
 export interface Instance {
   /** `undefined` if it has not told this leader. */
   readonly release: Release | undefined;
@@ -57,7 +57,7 @@ export function successorsIn(view: View): readonly Successor[] {
     .filter(({ id, tables }) => id !== active?.id && missingIn(tables, begun) === undefined)
     .filter((each) => !migrates(each) || !isHeld(each))
     .toSorted((a, b) => countOf(b) - countOf(a) || Number(migrates(a)) - Number(migrates(b)));
-  // One leader runs all commands, so a subset of the machines would stop those of the others.
+  // One leader runs all commands, so a subset of the modules would stop those of the others.
   const yields = (release: Release, rivals: readonly Release[]): boolean =>
     !view.isStuck && release.id !== view.promoted && rivals.some((each) => isSubset(release, each));
   const holders = instances.filter(({ release }) => !release || release.id === active?.id);
@@ -106,25 +106,23 @@ export function isExtension(release: Release, base: Release): boolean {
 
 /** Returns a warning if some commands must fail, whichever release is active. */
 export function splitIn(instances: readonly Instance[]): string | undefined {
-  // A starting or silent instance may be the one that has all machines.
+  // A starting or silent instance may be the one that has all modules.
   const names = new Set(
     instances
-      .flatMap(
-        ({ release, isReady, isSilent }) => (isReady && !isSilent && release?.machines) || [],
-      )
+      .flatMap(({ release, isReady, isSilent }) => (isReady && !isSilent && release?.modules) || [])
       .map(({ name }) => name),
   );
   const lacksOne = ({ release }: Instance): boolean =>
     release !== undefined &&
-    release.machines.filter(({ name }) => names.has(name)).length < names.size;
+    release.modules.filter(({ name }) => names.has(name)).length < names.size;
   if (names.size === 0 || !instances.every(lacksOne)) return undefined;
-  return `no instance loads all of the machines ${[...names].toSorted().join(", ")}, so the commands of some will fail: let one deployment load all of them`;
+  return `no instance loads all of the modules ${[...names].toSorted().join(", ")}, so the commands of some will fail: let one deployment load all of them`;
 }
 
-/** Returns whether `other` has all machines of a release, and at least one more. */
-function isSubset({ machines }: Release, other: Release): boolean {
-  const names = new Set(other.machines.map(({ name }) => name));
-  return names.size > machines.length && machines.every(({ name }) => names.has(name));
+/** Returns whether `other` has all modules of a release, and at least one more. */
+function isSubset({ modules }: Release, other: Release): boolean {
+  const names = new Set(other.modules.map(({ name }) => name));
+  return names.size > modules.length && modules.every(({ name }) => names.has(name));
 }
 
 function reasonFor(

@@ -9,7 +9,7 @@ import { Notifier, type Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { attempt } from "../../protocol/error-fields.ts";
 import { isComplete, isSameIndex, labelOf, prefixOf } from "../../protocol/indexes.ts";
-import { notYet, type NotYet } from "../../protocol/machine-calls.ts";
+import { notYet, type NotYet } from "../../protocol/module-calls.ts";
 import { callName, hasRowsOf, newMigrationsIn, tableName } from "../../protocol/releases.ts";
 import type { AnswerOfReleases, Release, ReleaseInfo } from "../../protocol/releases.ts";
 import type { GetAnswer } from "../../protocol/results.ts";
@@ -76,7 +76,7 @@ export class Rollout {
 
   constructor(own: OwnRelease, state: Pick<StoreMachine, "releases" | "indexes" | "query">) {
     this.own = own;
-    this.#tables = tablesOf(own.machines);
+    this.#tables = tablesOf(own.modules);
     this.#state = state;
   }
 
@@ -99,9 +99,9 @@ export class Rollout {
   onUnknownCommand(call: StoreCommand<"call" | "finish-call">): NotYet | RaftError {
     const [name, { active }] = [callName(call), this.record];
     const other = this.instances?.find(({ release }) => release?.commands.includes(name))?.release;
-    const label = `${call.machine}.${call.name}`;
+    const label = `${call.module}.${call.name}`;
     if (other === undefined) {
-      const text = `no instance has the command ${label}: deploy code that has it in the option machines of the members`;
+      const text = `no instance has the command ${label}: deploy code that has it in the option modules of the members`;
       // The member of the caller may not have announced itself yet.
       const mayCome = call.isUntyped !== true && (active ?? this.instances?.[0]) !== undefined;
       return mayCome || !this.instances
@@ -139,7 +139,7 @@ export class Rollout {
   describe(): string | undefined {
     const [own, active] = [this.own.release?.id, this.record.active?.id];
     if (own === active || active === undefined) return undefined;
-    return `has ${own ? `the release ${own}` : "no machines"}, while ${active} is active`;
+    return `has ${own ? `the release ${own}` : "no modules"}, while ${active} is active`;
   }
 
   /** Returns the command that activates another release, or that names this leader, if one is due. */
@@ -249,7 +249,7 @@ export class Rollout {
       (release): ReleaseInfo => ({
         id: release.id,
         isActive: release.id === active?.id,
-        machines: release.machines,
+        modules: release.modules,
         changes: changesBetween(active ?? release, release),
         instances: instances
           .filter((each) => each.release?.id === release.id)
@@ -274,7 +274,7 @@ export class Rollout {
     );
   }
 
-  /** Returns a member as an instance, unless it has no machines. */
+  /** Returns a member as an instance, unless it has no modules. */
   #instanceOf(member: LedMember): KnownInstance | [] {
     const { announcement: text, isSilent } = member;
     const former = this.instances?.find((each) => each.member.announcement === text);

@@ -9,7 +9,7 @@
  */
 
 import { anyText, arrayOf, fields, natural, type Accepted } from "../../../raft/codec/rules.ts";
-import type { MachineTable } from "../../protocol/define-machine.ts";
+import type { ModuleTable } from "../../protocol/define-module.ts";
 import { attempt } from "../../protocol/error-fields.ts";
 import { bare, isSame, snapshotOf } from "../../protocol/hidden-fields.ts";
 import { dataIn, isPlainObject } from "../../protocol/plain-data.ts";
@@ -35,7 +35,7 @@ type Field = readonly [path: Path, value: unknown];
 
 /** A row with the number of migrations that it has passed, and what the own code makes of it. */
 export interface Sample {
-  readonly table: MachineTable;
+  readonly table: ModuleTable;
   readonly key: string;
   readonly value: StoredValue;
   readonly modifiedIndex: number;
@@ -137,7 +137,7 @@ export function questionOn({ table, key, value, passed, found }: Sample): [Quest
 }
 
 /** Answers a question with the code of the leader. Can throw if the question is invalid. */
-export function readingOf(table: MachineTable, question: Question): Reading | undefined {
+export function readingOf(table: ModuleTable, question: Question): Reading | undefined {
   const { key, stripped, unchecked, passed } = question;
   const value = toStored(dataIn(question.json));
   const found = inspectRow(table, key.slice(table.prefix.length), value, passed);
@@ -162,7 +162,7 @@ export function readingOf(table: MachineTable, question: Question): Reading | un
 
 /** Returns the summary of the own schema, and whether it leaves out defaults. Keeps the `former` defaults if rows were not read. */
 export function summarize(
-  table: MachineTable,
+  table: ModuleTable,
   samples: readonly Sample[],
   { index, isWhole }: Coverage,
   former: SchemaSummary | undefined,
@@ -346,7 +346,7 @@ function fills(defaults: SchemaSummary["defaults"], name: string): boolean {
 }
 
 /** Returns the names of the fields of a schema, down to the third level. A schema looks for each of them, even in an empty object. */
-function declaredIn({ parse }: MachineTable): readonly string[] {
+function declaredIn({ parse }: ModuleTable): readonly string[] {
   if (parse === undefined) return [];
   const known = declarations.get(parse);
   if (known !== undefined) return known;
@@ -378,7 +378,7 @@ function missedBy(run: (row: never) => unknown, row: object): readonly string[] 
 }
 
 /** Returns whether a schema declares one of these fields. It then refuses a symbol there. */
-function checksAny(table: MachineTable, data: unknown, paths: readonly Path[]): boolean {
+function checksAny(table: ModuleTable, data: unknown, paths: readonly Path[]): boolean {
   const symbols = paths.map((path): Field => [path, Symbol("probe")]);
   return fitOf(table, "", withFields(snapshotOf(bare(data)), symbols)).problem !== undefined;
 }

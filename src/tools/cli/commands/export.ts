@@ -8,8 +8,8 @@ import { asClient, connecting, fileFrom, textOption, timeoutOption } from "../ar
 import { saveState, withBackup, withInput, withTemporaryFile } from "../backups.ts";
 import { call } from "../call.ts";
 import { counted, printError, showProgress, writeAll } from "../terminal.ts";
-import { loadMachines } from "../../../store/embed/member.ts";
-import { moduleUrl } from "../../../store/embed/options.ts";
+import { loadModules } from "../../../store/embed/member.ts";
+import { fileUrl } from "../../../store/embed/options.ts";
 
 export function exportData(command: Command): void {
   connecting(command)
@@ -48,13 +48,16 @@ are kept, and expired keys are skipped. If it fails or is interrupted, run it ag
     .option("--overwrite", "replace keys and schedules that exist")
     .option("--redrive", "add dead letters as waiting jobs, instead of leaving them out")
     .addOption(
-      textOption("--machines <FILE>", "module whose migrations the import runs on older rows"),
+      textOption(
+        "--modules <FILE>",
+        "file with the modules whose migrations the import runs on older rows",
+      ),
     )
-    .action((file, { overwrite, redrive, machines: module, ...flags }) =>
+    .action((file, { overwrite, redrive, modules: code, ...flags }) =>
       withInput(file, (path) =>
         call(flags, connect, async (db) => {
-          const machines = await loadMachines(module && moduleUrl(module));
-          const counts = await importFile(db, path, { overwrite, redrive, machines, onProgress });
+          const modules = await loadModules(code && fileUrl(code));
+          const counts = await importFile(db, path, { overwrite, redrive, modules, onProgress });
           showProgress("");
           const { keys, jobs, schedules, kept, expired, repeated, deadLetters } = counts;
           const remarks = [

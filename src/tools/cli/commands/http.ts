@@ -30,7 +30,7 @@ const TIMEOUT = "maximum time for the cluster to answer a call, in milliseconds 
 export function http(command: Command): void {
   connecting(command)
     .description(
-      `Serves keys, watches, leases, locks, queues and machines to programs in any language. Each call is POST /v1/NAME with a
+      `Serves keys, watches, leases, locks, queues and modules to programs in any language. Each call is POST /v1/NAME with a
 JSON object; docs/reference/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
 several behind a load balancer. GET /readyz says whether it reaches a leader.
 

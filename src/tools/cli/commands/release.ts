@@ -6,7 +6,7 @@ import { pathToFileURL } from "node:url";
 import type { Command } from "commander";
 import { connect, type Client, type ReleaseInfo } from "../../../index.ts";
 import { visible } from "../../../raft/util/logging.ts";
-import { loadMachines } from "../../../store/embed/member.ts";
+import { loadModules } from "../../../store/embed/member.ts";
 import { gistOf } from "../../../store/util/findings.ts";
 import { checkRelease, describeRollout, steerRelease } from "../../admin/index.ts";
 import { asClient } from "../arguments.ts";
@@ -36,10 +36,10 @@ migrations and indexes. Only the active release runs commands.`,
       `Runs the check of a starting instance on all rows of a backup. It needs no cluster. The exit code is 1 if it finds a
 problem, also an old one.`,
     )
-    .requiredOption("--machines <FILE>", "JavaScript module that exports results of defineMachine")
+    .requiredOption("--modules <FILE>", "JavaScript file that exports results of defineModule")
     .requiredOption("--backup <FILE>", 'result of "quorate backup"')
-    .action(async ({ machines, backup }) => {
-      const code = (await loadMachines(pathToFileURL(resolve(machines)).href)) ?? [];
+    .action(async ({ modules, backup }) => {
+      const code = (await loadModules(pathToFileURL(resolve(modules)).href)) ?? [];
       const found = await withBackup(backup, (path) => checkRelease(path, code));
       const lines = [
         ...found.hints.map((text) => `Note: ${text}`),
@@ -64,21 +64,21 @@ problem, also an old one.`,
 
 async function list(client: Client): Promise<Answer> {
   const { remarks, ...json } = await describeRollout(client);
-  const rows = json.releases.map(({ id, isActive, machines, instances }) => [
+  const rows = json.releases.map(({ id, isActive, modules, instances }) => [
     id,
     isActive ? "yes" : "no",
-    machines.map(({ name, version }) => `${name} ${version}`.trim()).join(", "),
+    modules.map(({ name, version }) => `${name} ${version}`.trim()).join(", "),
     instances
       .map((each) => (each.state === "ready" ? each.id : `${each.id} (${each.state})`))
       .join(", "),
   ]);
   const table =
     rows.length === 0
-      ? "No instance has machines."
-      : tableWithHeadings(["RELEASE", "ACTIVE", "MACHINES", "INSTANCES"], rows);
+      ? "No instance has modules."
+      : tableWithHeadings(["RELEASE", "ACTIVE", "MODULES", "INSTANCES"], rows);
   const passes = json.migrations.map((each) => [
     each.name,
-    `${each.machine}.${each.table}`,
+    `${each.module}.${each.table}`,
     each.state,
     `${each.rows}`,
     `${each.failedRows}`,

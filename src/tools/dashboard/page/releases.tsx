@@ -19,8 +19,8 @@ export function Releases() {
         </h2>
       </div>
       <Problem text={problem} />
-      {answer?.releases.length === 0 && <p class="nothing">No instance has machines.</p>}
-      <Table head={["Release", "Machines", "Instances"]} rows={releases.map(cellsOfRelease)} />
+      {answer?.releases.length === 0 && <p class="nothing">No instance has modules.</p>}
+      <Table head={["Release", "Modules", "Instances"]} rows={releases.map(cellsOfRelease)} />
       <Table
         head={["Migration", "Table", "Migrated rows", "Failed rows"]}
         rows={migrations.map(cellsOfMigration)}
@@ -60,10 +60,10 @@ function Table({ head, rows }: { head: string[]; rows: ComponentChild[][] }) {
   );
 }
 
-function cellsOfRelease({ id, isActive, machines, instances }: Release): ComponentChild[] {
+function cellsOfRelease({ id, isActive, modules, instances }: Release): ComponentChild[] {
   return [
     [id, isActive && badge("done", "active")],
-    machines.map(({ name, version }) => brief(`${name} ${version}`.trim())).join(", "),
+    modules.map(({ name, version }) => brief(`${name} ${version}`.trim())).join(", "),
     instances.map((each) => (
       <div>
         {brief(each.id)}
@@ -75,13 +75,13 @@ function cellsOfRelease({ id, isActive, machines, instances }: Release): Compone
 
 function cellsOfMigration(migration: Migration): ComponentChild[] {
   const { name, state, rows, failedRows, failures } = migration;
-  const table = `${migration.machine}/${migration.table}/`;
+  const table = `${migration.module}/${migration.table}/`;
   const links = failures.map(({ key }) => (
     <a href={linkTo("tables", { table, key: table + key })}>Open {brief(key, 24)}</a>
   ));
   return [
     [brief(name), badge(failedRows > 0 ? "bad" : state, state)],
-    `${migration.machine}.${migration.table}`,
+    `${migration.module}.${migration.table}`,
     count(rows),
     [count(failedRows), settings.views.includes("tables") && links],
   ];

@@ -1,4 +1,4 @@
-/** The machines and their tables, the rows of a table, and the panel that shows and edits a key. */
+/** The modules and their tables, the rows of a table, and the panel that shows and edits a key. */
 
 import { useState } from "preact/hooks";
 import type { Answers, Cell, Index, ShownKey } from "../api.ts";
@@ -92,7 +92,7 @@ function Names({ selected }: { selected: string }) {
       {groups.map(({ name, tables }) => (
         <div key={name}>
           {link(name, `${name}/`)}
-          <div class="of-machine">{tables.map((table) => link(table, `${name}/${table}/`))}</div>
+          <div class="of-module">{tables.map((table) => link(table, `${name}/${table}/`))}</div>
         </div>
       ))}
       {answer?.isPartial === true && <small>There may be more tables. Search in all keys.</small>}
@@ -211,7 +211,7 @@ function KeyPanel({ name }: { name: string }) {
   // The form keeps the version that the user has seen, so that saving never overwrites a newer one.
   const [edited, setEdited] = useState<ShownKey>();
   const found = answer?.found;
-  const warning = "This bypasses the commands of a machine, and cannot be undone.";
+  const warning = "This bypasses the commands of a module, and cannot be undone.";
   return (
     <Panel title={name} onClose={closeKey}>
       <Problem text={problem} />
@@ -269,7 +269,7 @@ function KeyForm({ name, found, onDone }: { name: string; found?: ShownKey; onDo
       )}
       <Editor label="Value as JSON, with quotes around a text" text={json} onText={setJson} />
       <div class="bar more">
-        <span>Saving bypasses schemas and the commands of a machine.</span>
+        <span>Saving bypasses schemas and the commands of a module.</span>
         {found && <button onClick={onDone}>Discard</button>}
         <Action
           name="save-key"

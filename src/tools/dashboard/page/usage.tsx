@@ -19,11 +19,11 @@ export function Usage() {
         hint="Run by all members, since each has started."
         problem={calls.problem ?? missing}
         head={["Name", "Kind", "Calls", "Errors", "Conflicts", "Mean time", "Total time"]}
-        rows={calls.answer?.calls.map(({ machine, name, kind, ms, ...each }) => {
+        rows={calls.answer?.calls.map(({ module, name, kind, ms, ...each }) => {
           const mean = ms / (each.calls || 1);
           const counts = [each.calls, each.errors, each.conflicts].map((n): Cell => [n, count(n)]);
           const meanCell: Cell = [mean, `${mean.toFixed(2)} ms`];
-          return [`${machine}.${name}`, kind, ...counts, meanCell, [ms, milliseconds(ms)]];
+          return [`${module}.${name}`, kind, ...counts, meanCell, [ms, milliseconds(ms)]];
         })}
       />
       <Sortable

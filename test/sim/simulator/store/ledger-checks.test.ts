@@ -1,4 +1,4 @@
-/** Tests that each check of the machine's callers reports a violation of its property. */
+/** Tests that each check of the module's callers reports a violation of its property. */
 
 import { beforeEach, expect, test } from "vitest";
 import { LedgerChecks } from "../../../../sim/simulator/store/features/ledger/ledger-checks.ts";
@@ -8,7 +8,7 @@ import {
   LEDGER_QUEUE,
   RECEIPT_KEYS,
   type Run,
-} from "../../../../sim/simulator/store/features/ledger/machine.ts";
+} from "../../../../sim/simulator/store/features/ledger/module.ts";
 import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-checks.ts";
 import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";

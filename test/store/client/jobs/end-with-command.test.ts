@@ -1,12 +1,12 @@
-/** Tests jobs that end together with the command of a machine. */
+/** Tests jobs that end together with the command of a module. */
 
 import { expect, test } from "vitest";
-import { defineMachine, table, type JobWrites, type Client } from "../../../../src/index.ts";
+import { defineModule, table, type JobWrites, type Client } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
 let runs = 0;
 
-const billing = defineMachine("billing", {
+const billing = defineModule("billing", {
   tables: { totals: table<number>() },
   commands: {
     pay({ totals, enqueue }, amount: number) {
@@ -34,7 +34,7 @@ function pay(tx: JobWrites, amount: number): void {
 }
 
 test("store rule 163: each command takes effect once with the writes and the end of its job, while leaders are killed @slow", async () => {
-  await using db = await testCluster({ machines: [billing] });
+  await using db = await testCluster({ modules: [billing] });
   const queue = db.queue<number>("payments");
   void queue.work((job, tx) => (pay(tx, job.data), "paid"), { concurrency: 10 });
 
@@ -48,7 +48,7 @@ test("store rule 163: each command takes effect once with the writes and the end
 });
 
 test("store rule 163: a conflict runs the command again, and not the handler @slow", async () => {
-  await using db = await testCluster({ machines: [billing] });
+  await using db = await testCluster({ modules: [billing] });
   const queue = db.queue<number>("payments");
   let handled = 0;
   runs = 0;
@@ -66,7 +66,7 @@ test("store rule 163: a conflict runs the command again, and not the handler @sl
 });
 
 test("store rule 163: the command has no effect if its attempt no longer holds the job", async () => {
-  await using db = await testCluster({ machines: [billing] });
+  await using db = await testCluster({ modules: [billing] });
   const queue = db.queue<number>("payments");
   runs = 0;
   void queue.work(async (job, tx) => {
@@ -83,10 +83,10 @@ test("store rule 163: the command has no effect if its attempt no longer holds t
   expect(await effectsIn(db)).toEqual([undefined, undefined, 0]);
 });
 
-const unknown = defineMachine("unknown", { commands: { run: () => undefined } });
+const unknown = defineModule("unknown", { commands: { run: () => undefined } });
 
 test("store rule 163: a job whose command no instance has is parked, and runs after the deployment @slow", async () => {
-  await using db = await testCluster({ machines: [billing] });
+  await using db = await testCluster({ modules: [billing] });
   const queue = db.queue("payments");
   void queue.work((_, tx) => (tx.use(unknown).run(), tx.increment("calls")));
 
@@ -115,7 +115,7 @@ test.each<[string, (tx: JobWrites) => void, RegExp]>([
     /too late/,
   ],
 ])("store rule 163: the attempt fails without any effect if %s", async (_, handle, reason) => {
-  await using db = await testCluster({ machines: [billing] });
+  await using db = await testCluster({ modules: [billing] });
   const queue = db.queue("payments");
   void queue.work((__, tx) => handle(tx));
 

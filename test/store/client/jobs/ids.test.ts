@@ -1,7 +1,7 @@
 /** Tests that an id names one job, and of the option `replace`, with a cluster of real members. */
 
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { defineMachine, table, workflow, type Job, type Queue } from "../../../../src/index.ts";
+import { defineModule, table, workflow, type Job, type Queue } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/test-cluster.ts";
 
 const HOUR = 3_600_000;
@@ -11,7 +11,7 @@ const OTHER = { ...ORDER, cents: 1300 };
 const ID = { id: "order-7" };
 const IN_USE = { code: "RAFT_ID_IN_USE", outcome: "rejected" };
 
-const shop = defineMachine("shop", {
+const shop = defineModule("shop", {
   tables: { calls: table<number>() },
   commands: {
     order({ calls, enqueue }, data: typeof ORDER) {
@@ -28,7 +28,7 @@ let release: () => void;
 let released: Promise<void>;
 
 beforeEach(async () => {
-  db = await testCluster({ machines: [shop] });
+  db = await testCluster({ modules: [shop] });
   queue = db.queue("q");
   released = new Promise((resolve) => (release = resolve));
 });

@@ -3,11 +3,11 @@
 import { readFileSync } from "node:fs";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { z } from "zod";
-import { defineMachine, defineQueue, RaftError, table, workflow } from "../../../../src/index.ts";
-import type { Flow, JobHandler, JobWrites, Machine, Queue } from "../../../../src/index.ts";
+import { defineModule, defineQueue, RaftError, table, workflow } from "../../../../src/index.ts";
+import type { Flow, JobHandler, JobWrites, Module, Queue } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { migrationMarkOf, releaseOf } from "../../../../src/store/protocol/releases.ts";
-import { notYet, notYetError } from "../../../../src/store/protocol/machine-calls.ts";
+import { notYet, notYetError } from "../../../../src/store/protocol/module-calls.ts";
 import { testCluster, type TestCluster } from "../../../../src/store/testing/index.ts";
 
 const HOUR_MS = 3_600_000;
@@ -17,10 +17,10 @@ function readInvalidRow(): never {
 }
 
 const tables = { users: table<{ mail: string }>() };
-const shop = defineMachine("shop", { tables, commands: { readInvalidRow } });
-const nextShop = defineMachine("shop", { tables, commands: { book: () => "booked" } });
+const shop = defineModule("shop", { tables, commands: { readInvalidRow } });
+const nextShop = defineModule("shop", { tables, commands: { book: () => "booked" } });
 
-const migrated = defineMachine("shop", {
+const migrated = defineModule("shop", {
   tables: { users: tables.users.migrate("same", (row: { mail: string }) => row) },
   commands: {},
 });
@@ -34,7 +34,7 @@ let stop: () => Promise<void>;
 beforeEach(async () => {
   [log, stop] = [[], async () => undefined];
   vi.spyOn(console, "warn").mockImplementation(() => undefined);
-  db = await testCluster({ machines: [shop], handlerWaitMs: 0 });
+  db = await testCluster({ modules: [shop], handlerWaitMs: 0 });
   queue = db.queue("q");
   await queue.enqueue(null, { id: "a", key: "k" });
 });
@@ -46,10 +46,10 @@ afterEach(async () => {
 
 async function addWorker(
   handler: JobHandler,
-  machine?: Machine,
+  module?: Module,
   wrapsWorkflow = false,
 ): Promise<void> {
-  const release = machine && releaseOf([machine]);
+  const release = module && releaseOf([module]);
   partsOf(db).leases.calls.release = () =>
     release && { id: release.id, migrations: migrationMarkOf(release) };
   const stopping = new AbortController();
@@ -375,10 +375,10 @@ describe("store rule 373: a job or a step that needs another release is parked",
 });
 
 const putWith =
-  (machine: typeof shop | typeof migrated, name: string): JobHandler =>
+  (module: typeof shop | typeof migrated, name: string): JobHandler =>
   (_, tx) => {
     log.push(name);
-    tx.table(db.table(machine, "users")).put("ann", { mail: name });
+    tx.table(db.table(module, "users")).put("ann", { mail: name });
   };
 
 describe("store rule 375: a worker with the active release takes what another release has parked", () => {
@@ -396,8 +396,8 @@ describe("store rule 375: a worker with the active release takes what another re
   });
 
   test("a job that the active release parks, too, goes to no further worker", async () => {
-    for (const machine of [nextShop, shop, shop, nextShop])
-      await addWorker(() => (log.push(machine), readInvalidRow()), machine);
+    for (const module of [nextShop, shop, shop, nextShop])
+      await addWorker(() => (log.push(module), readInvalidRow()), module);
 
     expect(log).toEqual([nextShop, shop]);
   });
@@ -407,8 +407,8 @@ describe("store rule 375: a worker with the active release takes what another re
       workflow((_, flow) => flow.step("ship", ship)),
       workflow(note("old")),
     ];
-    for (const machine of [nextShop, nextShop, shop, shop])
-      await addWorker(machine === shop ? old : next, machine);
+    for (const module of [nextShop, nextShop, shop, shop])
+      await addWorker(module === shop ? old : next, module);
     await db.advance(HOUR_MS);
     expect(log).toEqual(["ship", "old", "old"]);
 
@@ -419,7 +419,7 @@ describe("store rule 375: a worker with the active release takes what another re
 });
 
 const readerWith = (schema: z.ZodType) =>
-  defineMachine("shop", {
+  defineModule("shop", {
     tables: { users: table(schema as z.ZodString) },
     commands: { read: ({ users }) => users.get("ann") },
   });
@@ -465,8 +465,8 @@ test.each<[string, (flow: Flow) => Promise<unknown>]>([
   },
 );
 
-const removeWith = (machine: typeof shop | typeof migrated) => {
-  const users = db.table(machine, "users");
+const removeWith = (module: typeof shop | typeof migrated) => {
+  const users = db.table(module, "users");
   return thenWait((flow) =>
     flow.step("remove", ({ tx }) => (tx.table(users).delete("ann"), { mail: "a" }), {
       revertWrites: ({ tx }, row) => tx.table(users).put("ann", row),
@@ -673,7 +673,7 @@ test.each([
 ])(
   "store rule 378: refunds run if a migrated table %s an old row, and redrive reverts the rest in order @slow",
   async (_, schema) => {
-    const next = defineMachine("shop", {
+    const next = defineModule("shop", {
       tables: {
         users: table(schema).migrate("twice", (row: { mail: string }) => ({
           mail: row.mail.repeat(2),
@@ -683,9 +683,9 @@ test.each([
         restore: ({ users }, text: string) => users.set("ann", { mail: text.repeat(2) }),
       },
     });
-    const orderWith = (machine: Machine, isRepaired = false) =>
+    const orderWith = (module: Module, isRepaired = false) =>
       thenWait(async (flow) => {
-        const users = db.table(machine as typeof shop, "users");
+        const users = db.table(module as typeof shop, "users");
         await pay(flow);
         await flow.step("add", ({ tx }) => tx.table(users).put("ann", { mail: "a" }), {
           revertWrites: ({ tx }) => tx.table(users).delete("ann"),
@@ -725,12 +725,12 @@ test.each([
 ])(
   "store rule 379: a worker without a member stands back if it opens a table with other migrations %s",
   async (_, wasted) => {
-    for (const machine of [shop, migrated] as (typeof shop)[]) {
+    for (const module of [shop, migrated] as (typeof shop)[]) {
       const client = db.connect();
-      if (wasted === 0) client.table(machine, "users");
+      if (wasted === 0) client.table(module, "users");
       void client.queue("q").work(({ id }, tx) => {
-        log.push(machine === shop ? "old" : "new");
-        tx.table(client.table(machine, "users")).put(id, { mail: id });
+        log.push(module === shop ? "old" : "new");
+        tx.table(client.table(module, "users")).put(id, { mail: id });
       });
       await db.advance(10);
     }
@@ -747,7 +747,7 @@ describe("store rule 406: a step writes no row back across a migration @slow", (
   const toCents = (order: Order): Order => ({ cents: order.cents ?? 100 * (order.euros ?? 0) });
   const tillWith = (isNew: boolean) => {
     const orders = table<Order>();
-    return defineMachine("till", {
+    return defineModule("till", {
       tables: { orders: isNew ? orders.migrate("cents", toCents) : orders, notes: table<Order>() },
       commands: { save: (all, order: Order) => all.orders.set("o", toCents(order)) },
       queries: { order: (all) => all.orders.get("o") },
@@ -890,9 +890,9 @@ describe("store rule 406: a step writes no row back across a migration @slow", (
     },
   );
 
-  test("the journal names each table once, so a long workflow on a large machine still fits", async () => {
+  test("the journal names each table once, so a long workflow on a large module still fits", async () => {
     const names = Array.from({ length: 200 }, (_, n) => `table${n}`.padEnd(60, "x"));
-    const large = defineMachine("large".padEnd(60, "x"), {
+    const large = defineModule("large".padEnd(60, "x"), {
       tables: Object.fromEntries(names.map((name) => [name, table<number>()])),
       queries: { one: () => 1 },
     });

@@ -3,7 +3,7 @@
 import { spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { afterEach, beforeEach, describe, expect, expectTypeOf, test, vi } from "vitest";
-import { defineMachine, defineQueue, table, workflow } from "../../../../src/index.ts";
+import { defineModule, defineQueue, table, workflow } from "../../../../src/index.ts";
 import type { Flow, Queue, StepContext } from "../../../../src/index.ts";
 import { testCluster, type TestCluster } from "../../../../src/store/testing/index.ts";
 
@@ -12,7 +12,7 @@ const DAY_MS = 86_400_000;
 const orders = defineQueue<{ item: string }, number, { paid: { cents: number }; note: string }>(
   "orders",
 );
-const shop = defineMachine("shop", {
+const shop = defineModule("shop", {
   tables: { counts: table<number>() },
   commands: {
     add({ counts }, isRefused: boolean) {
@@ -36,7 +36,7 @@ let stop: () => Promise<void>;
 beforeEach(async () => {
   [log, warnings, stop] = [[], [], async () => undefined];
   vi.spyOn(console, "warn").mockImplementation((text) => warnings.push(text));
-  db = await testCluster({ machines: [shop], handlerWaitMs: 0 });
+  db = await testCluster({ modules: [shop], handlerWaitMs: 0 });
   queue = db.queue("q");
   await queue.configure({ maxAttempts: 2, backoff: { baseMs: 100, maxMs: 100 } });
   await queue.enqueue(null, { id: "a", key: "k" });

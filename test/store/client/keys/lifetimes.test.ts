@@ -1,14 +1,14 @@
 /** Tests how reads tell the lifetime of a key, and how writes change or keep it. */
 
 import { expect, test } from "vitest";
-import { defineMachine, table, type Client } from "../../../../src/index.ts";
+import { defineModule, table, type Client } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
 const MINUTE = 60_000;
 
 type Step = "plain" | "ttl" | "keep" | "delete";
 
-const codes = defineMachine("codes", {
+const codes = defineModule("codes", {
   tables: { all: table<number>() },
   commands: {
     write({ all }, key: string, steps: Step[]) {
@@ -118,7 +118,7 @@ test.each<[Step[], number | undefined]>([
   [["delete", "keep"], 3],
   [["keep", "plain"], undefined],
 ])("store rule 162: a command with the writes %j leaves a lifetime of %s", async (steps, left) => {
-  await using db = await testCluster({ machines: [codes] });
+  await using db = await testCluster({ modules: [codes] });
   await db.put("codes/all/key", 0, { ttlMs: MINUTE });
 
   await db.use(codes).write("key", steps);

@@ -3,11 +3,11 @@
 
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { defineMachine, table } from "../../../../src/index.ts";
+import { defineModule, table } from "../../../../src/index.ts";
 import type { Client, RangeOptions, RangePage, ScanOptions } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 
-const shop = defineMachine("shop", {
+const shop = defineModule("shop", {
   tables: { items: table<string>() },
   queries: {
     page: ({ items }, range: string) => items.range(JSON.parse(range) as RangeOptions),
@@ -39,7 +39,7 @@ async function keysOf(entries: AsyncIterable<{ readonly key: string }>): Promise
 }
 
 test("store rule 164: the pages of a client, a table and a query have exactly the selected keys", async () => {
-  await using db = await testCluster({ machines: [shop] });
+  await using db = await testCluster({ modules: [shop] });
   const all = [...new Set(fc.sample(text, { numRuns: 150, seed: 1 }))].filter(Boolean).toSorted();
   await fill(db, ["shop/items", "shop/items0", ...all.map((key) => BASE + key)]);
   const ways: ((range: RangeOptions) => Promise<RangePage<{ readonly key: string }>>)[] = [
@@ -73,7 +73,7 @@ test("store rule 164: the pages of a client, a table and a query have exactly th
 });
 
 test("store rule 164: scan goes through all pages, also if large values end them early", async () => {
-  await using db = await testCluster({ machines: [shop] });
+  await using db = await testCluster({ modules: [shop] });
   const keys = Array.from({ length: 1200 }, (_, n) => String(n).padStart(4, "0"));
   const stored = keys.map((key) => BASE + key);
   await fill(db, stored);

@@ -4,8 +4,8 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table, workflow } from "../../../../src/index.ts";
-import type { Machine, TableDefinition } from "../../../../src/index.ts";
+import { defineModule, table, workflow } from "../../../../src/index.ts";
+import type { Module, TableDefinition } from "../../../../src/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import { checkRelease, describeRollout, steerRelease } from "../../../../src/tools/admin/index.ts";
 import { temporaryFolder } from "../../../tools/cli/support.ts";
@@ -14,8 +14,8 @@ import { start } from "../../support/rollouts.ts";
 const User = z.object({ email: z.string(), city: z.string() });
 type Old = z.infer<typeof User>;
 
-const shopOf = (users: TableDefinition): Machine => defineMachine("shop", { tables: { users } });
-const shop = defineMachine("shop", { tables: { users: table(User) } });
+const shopOf = (users: TableDefinition): Module => defineModule("shop", { tables: { users } });
+const shop = defineModule("shop", { tables: { users: table(User) } });
 const aged = shopOf(table(User.extend({ age: z.number() })));
 const inCurrency = (name: string) =>
   shopOf(table(User.extend({ currency: z.string().default(name) })));
@@ -23,15 +23,15 @@ const renaming = table(z.object({ mail: z.string(), city: z.string() }))
   .migrate("email-to-mail", ({ email, ...rest }: Old) => ({ ...rest, mail: email }))
   .unique("byMail", "mail");
 
-async function open(machine: Machine = shop) {
-  const db = await testCluster({ machines: [machine] });
+async function open(module: Module = shop) {
+  const db = await testCluster({ modules: [module] });
   onTestFinished(() => db.close());
   for (const name of ["ann", "bob"])
     await db.put(`shop/users/${name}`, { email: name, city: "Oslo" });
   return db;
 }
 
-const BAD: readonly (readonly [string, Machine, string])[] = [
+const BAD: readonly (readonly [string, Module, string])[] = [
   ["a required field", aged, 'into a command ("shop/users/ann" and at least 1 more)'],
   [
     "a random default",
@@ -46,13 +46,13 @@ const BAD: readonly (readonly [string, Machine, string])[] = [
   ["a unique index on duplicates", shopOf(table(User).unique("byCity", "city")), "the same city"],
   [
     "a renamed table",
-    defineMachine("shop", { tables: { members: table(User) } }),
+    defineModule("shop", { tables: { members: table(User) } }),
     '.storedAs("users")',
   ],
   [
-    "a renamed machine",
-    defineMachine("store", { tables: shop.tables }),
-    "a machine with the name shop",
+    "a renamed module",
+    defineModule("store", { tables: shop.tables }),
+    "a module with the name shop",
   ],
   [
     "a migration that throws",
@@ -82,7 +82,7 @@ test("the description of a rollout names a waiting release and a queue with park
 
   step = "pay";
   await db.advance(1000);
-  await db.deploy([defineMachine("shop", { version: 2, tables: shop.tables })], { members: 1 });
+  await db.deploy([defineModule("shop", { version: 2, tables: shop.tables })], { members: 1 });
 
   expect((await describeRollout(db)).remarks).toEqual([
     expect.stringContaining("go on with its rollout"),
@@ -119,17 +119,17 @@ describe("store rules 381 and 382: a bad edit halts its rollout", () => {
     ["a constant default", inCurrency("EUR")],
     ["a removed field", shopOf(table(User.omit({ city: true })))],
     ["a unique index", shopOf(table(User).unique("byEmail", "email"))],
-    ["a new table", defineMachine("shop", { tables: { ...shop.tables, carts: table<number>() } })],
-    ["a removed table", defineMachine("shop", {})],
+    ["a new table", defineModule("shop", { tables: { ...shop.tables, carts: table<number>() } })],
+    ["a removed table", defineModule("shop", {})],
     [
       "a table with storedAs",
-      defineMachine("shop", { tables: { members: table(User).storedAs("users") } }),
+      defineModule("shop", { tables: { members: table(User).storedAs("users") } }),
     ],
   ] as const)("%s is deployed and rolled back", async ([, next]) => {
     const db = await open();
 
-    for (const machine of [next, shop]) {
-      await db.deploy([machine]);
+    for (const module of [next, shop]) {
+      await db.deploy([module]);
       await db.waitForRelease();
     }
 
@@ -151,9 +151,9 @@ describe("store rules 381 and 382: a bad edit halts its rollout", () => {
     const db = await open();
     await db.put("shop/users/odd", { email: 7 });
 
-    await db.deploy([defineMachine("shop", { version: 2, tables: shop.tables })]);
+    await db.deploy([defineModule("shop", { version: 2, tables: shop.tables })]);
 
-    expect(await db.listReleases()).toMatchObject([{ machines: [{ version: "2" }] }]);
+    expect(await db.listReleases()).toMatchObject([{ modules: [{ version: "2" }] }]);
   });
 
   test("one old bad row does not excuse a schema that refuses all rows in the same field @slow", async () => {
@@ -278,7 +278,7 @@ describe("store rule 382: a new default in place of a stored field", () => {
 
   test("the release is held although another table already has such a default", async () => {
     const shops = table(without.extend({ town: z.string().default("") }));
-    const codeOf = (users: TableDefinition) => defineMachine("shop", { tables: { users, shops } });
+    const codeOf = (users: TableDefinition) => defineModule("shop", { tables: { users, shops } });
     const db = await open(codeOf(table(User)));
     await db.put("shop/shops/a", { email: "a", city: "Oslo" });
     await db.deploy([codeOf(table(User))]);

@@ -4,7 +4,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table } from "../../../../src/index.ts";
+import { defineModule, table } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { releaseOf } from "../../../../src/store/protocol/releases.ts";
 import { inspectRow } from "../../../../src/store/protocol/rows.ts";
@@ -22,7 +22,7 @@ const BRIEF = { timeoutMs: 200 };
 function bankWith(...all: readonly ((row: Account) => Account)[]) {
   let declared = table<Account>().index("byAmount", "amount").unique("byUser", "user");
   for (const [at, run] of all.entries()) declared = declared.migrate(`m${at}`, run);
-  return defineMachine("bank", {
+  return defineModule("bank", {
     tables: { accounts: declared },
     commands: { read: ({ accounts }, key: string) => accounts.get(key)?.amount },
   });
@@ -38,7 +38,7 @@ const upper = (row: Account) => ({ ...row, user: row.user.toUpperCase() });
 const [old, next] = [bankWith(), bankWith(toCents)];
 
 async function start(bank = old) {
-  const db = await testCluster({ machines: [bank] });
+  const db = await testCluster({ modules: [bank] });
   onTestFinished(() => db.close());
   const [before, after] = [db.table(old, "accounts"), db.table(next, "accounts")];
   const amounts = async () =>
@@ -70,7 +70,7 @@ test("store rule 356: each row passes each migration once, and keeps its lifetim
 
   expect(await amounts()).toEqual([101, 201, 301]);
   const done = {
-    machine: "bank",
+    module: "bank",
     table: "accounts",
     state: "done",
     rows: 3,
@@ -192,7 +192,7 @@ test("store rule 360: a unique field can be renamed, and its new index is comple
   const accounts = table<{ name: string }>()
     .migrate("rename", ({ user }: Account) => ({ name: user }))
     .unique("byName", "name");
-  const bank = defineMachine("bank", { tables: { accounts } });
+  const bank = defineModule("bank", { tables: { accounts } });
 
   await db.deploy([bank]);
 
@@ -214,7 +214,7 @@ test.each([
   });
 });
 
-test("store rule 361: an import needs rows with the migrations of their table, or the machines that bring them there @slow", async () => {
+test("store rule 361: an import needs rows with the migrations of their table, or the modules that bring them there @slow", async () => {
   const [{ db, amounts }, other, folder] = [await start(), await start(), await temporaryFolder()];
   const exported = async (name: string): Promise<string> => {
     const path = join(folder, name);
@@ -232,12 +232,12 @@ test("store rule 361: an import needs rows with the migrations of their table, o
   await expect(importFile(other.db, late)).rejects.toMatchObject(OTHER_RELEASE);
   for (const path of [early, late]) {
     await db.delete("bank/accounts/ann");
-    await importFile(db, path, { machines: [next] });
+    await importFile(db, path, { modules: [next] });
     expect(await amounts()).toEqual([100]);
   }
 });
 
-const positive = defineMachine("bank", {
+const positive = defineModule("bank", {
   tables: {
     accounts: table(z.object({ user: z.string(), amount: z.number().positive() })).migrate(
       "m0",
@@ -264,7 +264,7 @@ test("store rule 361: an import names the lines whose migration throws or return
     }));
     const lines = [{ type: "header", format: EXPORT_FORMAT }, ...rows, { type: "end" }];
     await writeFile(path, lines.map((line) => JSON.stringify(line)).join("\n"));
-    return importFile(db, path, { machines: [positive] });
+    return importFile(db, path, { modules: [positive] });
   };
 
   await expect(importAmounts(-1, 2, 0)).rejects.toThrow(

@@ -2,18 +2,18 @@
 // @module-tag slow
 
 import { describe, expect, test } from "vitest";
-import { defineMachine, table } from "../../../../src/index.ts";
-import type { Client, JobHandler, Machine, PlainValue } from "../../../../src/index.ts";
+import { defineModule, table } from "../../../../src/index.ts";
+import type { Client, JobHandler, Module, PlainValue } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { NearbyQueries } from "../../../../src/store/client/nearby-queries.ts";
-import type { TableDefinition } from "../../../../src/store/protocol/define-machine.ts";
+import type { TableDefinition } from "../../../../src/store/protocol/define-module.ts";
 import { start } from "../../support/rollouts.ts";
 
 const KEY = "shop/rows/z";
 
 /** Returns a cluster whose pass is far from `KEY`. */
-async function migrating(next: Machine, valueOf: (key: string) => PlainValue) {
-  const world = await start([defineMachine("shop", { tables: { rows: table() } })], {
+async function migrating(next: Module, valueOf: (key: string) => PlainValue) {
+  const world = await start([defineModule("shop", { tables: { rows: table() } })], {
     indexRows: 2,
   });
   const { db, done, deploy, clock } = world;
@@ -34,7 +34,7 @@ async function runOnce(db: Client, handler: JobHandler): Promise<unknown> {
   return queue.result((await queue.enqueue(0, { maxAttempts: 1 })).id);
 }
 
-const scaled = defineMachine("shop", {
+const scaled = defineModule("shop", {
   tables: {
     rows: table<number | string>().migrate("m", (row: number | string) =>
       row === "a" ? "A" : 60 * Number(row),
@@ -61,7 +61,7 @@ test.each<[string, PlainValue, (db: Client) => Promise<unknown>, PlainValue]>([
   expect(await outcome()).toEqual([after, "running"]);
 });
 
-const renamed = defineMachine("shop", {
+const renamed = defineModule("shop", {
   tables: {
     rows: table<{ mail: string; visits: number }>()
       .migrate("m", ({ email }: { email: string }) => ({ mail: email, visits: 0 }))
@@ -103,7 +103,7 @@ test("the steps of a migration do not wait for heartbeats", async () => {
 
 test("store rule 360: a canary warns beforehand of an index that its migration will make wait", async () => {
   const { cluster, db, done, deploy } = await start([
-    defineMachine("shop", { tables: { rows: table() } }),
+    defineModule("shop", { tables: { rows: table() } }),
   ]);
   await done(db.put(KEY, { email: "z" }));
 
@@ -115,7 +115,7 @@ test("store rule 360: a canary warns beforehand of an index that its migration w
 });
 
 const shopOf = <Rows extends TableDefinition>(rows: Rows) =>
-  defineMachine("shop", { tables: { rows } });
+  defineModule("shop", { tables: { rows } });
 
 test("store rule 360: an index that the new release lacks also waits for the pass", async () => {
   const plain = table<{ size: number }>();
@@ -142,8 +142,8 @@ test("store rule 360: the index of a withdrawn canary gives its code no answer",
   const rows = plain
     .migrate("m", ({ size }: { size: number }) => ({ size: 10 * size }))
     .count("perSize", "size");
-  const old = defineMachine("shop", { tables: { rows: plain } });
-  const canary = defineMachine("shop", { tables: { rows } });
+  const old = defineModule("shop", { tables: { rows: plain } });
+  const canary = defineModule("shop", { tables: { rows } });
   const { db, done, failure, deploy, clock } = await start([old]);
   await done(db.put("shop/rows/a", { size: 1 }));
   await deploy("n2", [canary]);
@@ -162,7 +162,7 @@ describe("store rule 357: an index answers no code that sees other values in it"
   type Item = { size: number; color: string };
   const plain = table<Item>().count("perSize", "size").count("perColor", "color");
   const shopWith = (rows: typeof plain) =>
-    defineMachine("shop", {
+    defineModule("shop", {
       tables: { rows },
       queries: {
         perSize: (all, size: number) => all.rows.perSize.get(size),
@@ -183,7 +183,7 @@ describe("store rule 357: an index answers no code that sees other values in it"
     await world.lead("n1");
     const own = world.connect("n1");
     await world.done(own.get("a"));
-    partsOf(own).leases.calls.machines = new NearbyQueries(partsOf(own).calls, "n2:1");
+    partsOf(own).leases.calls.modules = new NearbyQueries(partsOf(own).calls, "n2:1");
     return { ...world, own, rows: own.table(next, "rows") };
   }
 

@@ -5,7 +5,7 @@
 
 import { describe, expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table, type TableDefinition } from "../../../../src/index.ts";
+import { defineModule, table, type TableDefinition } from "../../../../src/index.ts";
 import { Metrics } from "../../../../src/store/metrics/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import { steerRelease } from "../../../../src/tools/admin/index.ts";
@@ -15,7 +15,7 @@ const ANN = { mail: "a", plan: "free" as const };
 const [OTHER_RELEASE, DUPLICATE] = [{ code: "RAFT_OTHER_RELEASE" }, { statusCode: 409 }];
 
 function shopOf(declared: TableDefinition) {
-  return defineMachine("shop", {
+  return defineModule("shop", {
     tables: { users: declared as TableDefinition<object> },
     commands: { touch: ({ users }, key: string) => users.set(key, { ...users.get(key) }) },
   });
@@ -24,8 +24,8 @@ function shopOf(declared: TableDefinition) {
 const shop = shopOf(table(User));
 const unique = shopOf(table(User).unique("byMail", "mail"));
 
-async function open(machine = shop) {
-  const db = await testCluster({ machines: [machine] });
+async function open(module = shop) {
+  const db = await testCluster({ modules: [module] });
   onTestFinished(() => db.close());
   await db.put("shop/users/ann", ANN);
   const stored = async (key: string) => (await db.get(`shop/users/${key}`)).value;
@@ -42,7 +42,7 @@ describe.for([
   test("keeps an optional field, a default and the rows of a new table", async () => {
     const { db, stored } = await open();
     const users = table(User.extend({ age: z.int().optional(), rank: z.int().default(1) }));
-    const next = defineMachine("shop", { tables: { users, carts: table<number>() } });
+    const next = defineModule("shop", { tables: { users, carts: table<number>() } });
     await db.deploy([next], { members });
     await db.table(next, "users").put("ann", { mail: "a", plan: "free", age: 7 });
     await db.table(next, "carts").put("ann", 2);
@@ -88,7 +88,7 @@ describe.for([
 
   test("brings back a renamed command, whose calls have waited for their release", async () => {
     const { db } = await open();
-    const next = defineMachine("shop", { tables: shop.tables, commands: { poke: () => 1 } });
+    const next = defineModule("shop", { tables: shop.tables, commands: { poke: () => 1 } });
     const [old, renamed] = [db.use(shop, { timeoutMs: 200 }), db.use(next, { timeoutMs: 200 })];
     await db.deploy([next], { members });
     await expect(isCanary ? renamed.poke() : old.touch("ann")).rejects.toMatchObject(OTHER_RELEASE);
@@ -107,7 +107,7 @@ describe.for([
       ...row,
       mail: row.mail.toLowerCase(),
     }));
-    const next = defineMachine("shop", {
+    const next = defineModule("shop", {
       tables: { users },
       commands: { touch: () => 1, poke: () => 1 },
     });

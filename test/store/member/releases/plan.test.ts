@@ -1,14 +1,14 @@
 /** Tests store rules 153 and 157: a canary begins no migration, whatever the other instances do. */
 
 import { expect, test } from "vitest";
-import { defineMachine, table } from "../../../../src/index.ts";
+import { defineModule, table } from "../../../../src/index.ts";
 import { successorsIn } from "../../../../src/store/member/releases/plan.ts";
 import { releaseOf, type Release } from "../../../../src/store/protocol/releases.ts";
 import { start } from "../../support/rollouts.ts";
 
 const webOf = (version: number, rows = table<number>()) =>
-  releaseOf([defineMachine("web", { version, tables: { rows }, commands: { buy: () => 1 } })]);
-const [old, fix, workers] = [webOf(1), webOf(2), releaseOf([defineMachine("workers", {})])];
+  releaseOf([defineModule("web", { version, tables: { rows }, commands: { buy: () => 1 } })]);
+const [old, fix, workers] = [webOf(1), webOf(2), releaseOf([defineModule("workers", {})])];
 const canary = webOf(
   3,
   table<number>().migrate("cents", (row: number) => 100 * row),
@@ -56,10 +56,10 @@ test("store rule 381: a migration does not begin behind the back of an instance 
 const withBilling = (release: Release): Release => ({
   ...release,
   id: `${release.id}+`,
-  machines: [...release.machines, { name: "billing", version: "" }],
+  modules: [...release.modules, { name: "billing", version: "" }],
 });
 
-test("store rule 385: a subset of the machines yields to the whole, in each order of deployments", () => {
+test("store rule 385: a subset of the modules yields to the whole, in each order of deployments", () => {
   const [before, after] = [withBilling(old), withBilling(canary)];
 
   expect(successorsOf(before, [before, canary, canary], [])).toEqual([]);
@@ -68,9 +68,9 @@ test("store rule 385: a subset of the machines yields to the whole, in each orde
   expect(successorsOf(before, [old, old], [])).toEqual([old]);
 });
 
-test("store rule 385: the leader warns once if no instance loads all machines @slow", async () => {
-  const shop = defineMachine("shop", { commands: { buy: () => "bought" } });
-  const billing = defineMachine("billing", { commands: { pay: () => "paid" } });
+test("store rule 385: the leader warns once if no instance loads all modules @slow", async () => {
+  const shop = defineModule("shop", { commands: { buy: () => "bought" } });
+  const billing = defineModule("billing", { commands: { pay: () => "paid" } });
   const { cluster, db, done, deploy } = await start([shop]);
   const warnings = () => cluster.log.filter((line) => line.includes("no instance loads all"));
   await deploy("n3", [shop, billing]);

@@ -8,8 +8,8 @@ import { Readable } from "node:stream";
 import { type } from "arktype";
 import { expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
-import { defineMachine, table } from "../../../../src/index.ts";
-import type { Machine, PlainValue, TableDefinition } from "../../../../src/index.ts";
+import { defineModule, table } from "../../../../src/index.ts";
+import type { Module, PlainValue, TableDefinition } from "../../../../src/index.ts";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { Check } from "../../../../src/store/member/releases/check.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
@@ -34,12 +34,12 @@ const filled = (row: Row) => ({ news: true, ...row });
 const toTopics = ({ news, euros }: Row) => ({ euros, topics: news ? ["news"] : [] });
 const toCents = ({ euros }: Row) => ({ cents: 100 * euros });
 
-function shop(users: TableDefinition, others: Record<string, TableDefinition> = {}): Machine {
-  return defineMachine("shop", { tables: { ...others, users } });
+function shop(users: TableDefinition, others: Record<string, TableDefinition> = {}): Module {
+  return defineModule("shop", { tables: { ...others, users } });
 }
 
-async function open(machine: Machine, rows: Record<string, PlainValue> = {}) {
-  const db = await testCluster({ machines: [machine] });
+async function open(module: Module, rows: Record<string, PlainValue> = {}) {
+  const db = await testCluster({ modules: [module] });
   onTestFinished(() => db.close());
   const all = Object.entries({ "users/ann": ANN, ...rows });
   await Promise.all(all.map(([key, row]) => db.put(`shop/${key}`, row)));
@@ -47,7 +47,7 @@ async function open(machine: Machine, rows: Record<string, PlainValue> = {}) {
     await steerRelease(db, "accept", (await db.listReleases()).at(-1)?.id ?? "");
     await db.advance(100);
   };
-  const ann = async (code: Machine) =>
+  const ann = async (code: Module) =>
     structuredClone((await db.table(code, "users").get("ann")).value);
   return { db, accept, ann };
 }
@@ -235,7 +235,7 @@ test("only the last migration must return the type of the table", () => {
   const users = table<{ cents: number; plan?: "free" }>().migrate("a", (row: Row) => row.euros);
 
   // @ts-expect-error -- The migration returns a number.
-  defineMachine("shop", { tables: { users: users.count("all").storedAs("u") } });
+  defineModule("shop", { tables: { users: users.count("all").storedAs("u") } });
   expect(shop(users.migrate("b", (euros: number) => ({ cents: euros, plan: "free" }))).name).toBe(
     "shop",
   );
@@ -243,7 +243,7 @@ test("only the last migration must return the type of the table", () => {
 
 test("the last migration may leave out optional fields, but no required one", () => {
   type User = { mail: string; plan: "free" | "pro"; pair: [1, string]; visits?: number };
-  const { tables } = defineMachine("shop", {
+  const { tables } = defineModule("shop", {
     tables: {
       users: table<User>().migrate("m", (mail: string) => ({ mail, plan: "free", pair: [1, ""] })),
       guests: table<{ mail: string; visits?: number }>().migrate("m", (mail: string) => ({ mail })),
@@ -252,7 +252,7 @@ test("the last migration may leave out optional fields, but no required one", ()
   const users = tables.users.migrate("n", ({ mail }: User) => ({ mail }));
 
   // @ts-expect-error -- The row lacks its plan.
-  expect(defineMachine("shop", { tables: { users } }).name).toBe("shop");
+  expect(defineModule("shop", { tables: { users } }).name).toBe("shop");
 });
 
 test("a migration that is meant to turn objects into numbers passes after one accept", async () => {
@@ -350,15 +350,15 @@ test("a check reports the limits of a wide row", async () => {
   );
 });
 
-test("a table that moves to another machine is held without the advice storedAs", async () => {
+test("a table that moves to another module is held without the advice storedAs", async () => {
   const old = shop(table());
   const { db, ann } = await open(old);
-  const moved = [defineMachine("shop", {}), defineMachine("club", { tables: old.tables })];
+  const moved = [defineModule("shop", {}), defineModule("club", { tables: old.tables })];
 
   await expect(db.deploy(moved)).rejects.toThrow(
-    "new and empty: to keep its rows, leave it in a machine with the name shop",
+    "new and empty: to keep its rows, leave it in a module with the name shop",
   );
-  await db.deploy([old, defineMachine("club", {})]);
+  await db.deploy([old, defineModule("club", {})]);
 
   expect(await ann(old)).toEqual(ANN);
 });
@@ -382,7 +382,7 @@ test("a backup from before a table was dropped and another one was added starts"
   const folder = await temporaryFolder();
   const [backup, data] = [join(folder, "backup"), join(folder, "new")];
   const [old, next] = [shop(table(), { a: table() }), shop(table(), { b: table() })];
-  const first = await embed({ data: join(folder, "old"), machines: [old] });
+  const first = await embed({ data: join(folder, "old"), modules: [old] });
   await first.table(old, "a").put("1", 1);
   await first.backup((stream) => writeFile(backup, stream));
   const address = `127.0.0.1:${await freePorts()}`;
@@ -398,26 +398,26 @@ test("a backup from before a table was dropped and another one was added starts"
     data,
   );
 
-  const db = await embed({ id: "n1", peers: `n1=${address}`, data, machines: [next] });
+  const db = await embed({ id: "n1", peers: `n1=${address}`, data, modules: [next] });
   await db.waitForRelease();
 
   expect((await db.get("shop/a/1")).value).toBe(1);
 });
 
-test("an import asks for the shape of a row, with and without machines", async () => {
+test("an import asks for the shape of a row, with and without modules", async () => {
   const next = shop(table().migrate("m", (row: Row) => ({ euros: 100 * row.euros })));
   const [{ db, ann }, path] = [await open(next), join(await temporaryFolder(), "rows")];
-  const load = async (migration: string | undefined, machines: readonly Machine[]) => {
+  const load = async (migration: string | undefined, modules: readonly Module[]) => {
     const row = { type: "key", key: "shop/users/ann", value: { euros: 2 }, migration };
     const lines = [{ type: "header", format: EXPORT_FORMAT }, row, { type: "end" }];
     await writeFile(path, lines.map((line) => JSON.stringify(line)).join("\n"));
-    await importFile(db, path, { machines, overwrite: true });
+    await importFile(db, path, { modules, overwrite: true });
     return ann(next);
   };
 
-  for (const machines of [[], [next]])
-    await expect(load(undefined, machines)).rejects.toThrow('add "migration":"m"');
-  await expect(load("", [])).rejects.toThrow("--machines");
+  for (const modules of [[], [next]])
+    await expect(load(undefined, modules)).rejects.toThrow('add "migration":"m"');
+  await expect(load("", [])).rejects.toThrow("--modules");
 
   expect([await load("m", [next]), await load("", [next])]).toEqual([{ euros: 2 }, { euros: 200 }]);
 });

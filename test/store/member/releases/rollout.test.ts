@@ -1,7 +1,7 @@
 /** Releases during deployments and rollbacks, on real members with a simulated network and clock. */
 
 import { describe, expect, test, vi } from "vitest";
-import { defineMachine, table } from "../../../../src/index.ts";
+import { defineModule, table } from "../../../../src/index.ts";
 import { memoryTables } from "../../../../src/raft/tables/memory.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
@@ -18,12 +18,12 @@ import { TestStore } from "../../support/test-store.ts";
 const [V1, V2] = [oldBilling(1), newBilling(2)];
 
 function named(name: string, version?: number) {
-  return defineMachine(name, { version, commands: { run: () => version ?? 0 } });
+  return defineModule(name, { version, commands: { run: () => version ?? 0 } });
 }
 
 const tables = { frozen: table<boolean>() };
-const plain = defineMachine("bank", { version: 1, tables, commands: { withdraw: () => "paid" } });
-const freezing = defineMachine("bank", {
+const plain = defineModule("bank", { version: 1, tables, commands: { withdraw: () => "paid" } });
+const freezing = defineModule("bank", {
   version: 2,
   tables,
   commands: {
@@ -182,7 +182,7 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     await deploy("n2", [V2]);
     await cluster.shutDown("n3");
     const kept = memoryTables();
-    const store = kvStore({ clock, machines: [V2], tables: kept });
+    const store = kvStore({ clock, modules: [V2], tables: kept });
     await cluster.boot("n3", undefined, store as unknown as JournalOptions);
     await clock.advance(1000);
     await lead("n2");
@@ -256,7 +256,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
   });
 
   test("a new command also works in a test cluster, whose time stands still", async () => {
-    await using db = await testCluster({ machines: [plain] });
+    await using db = await testCluster({ modules: [plain] });
     await db.deploy([freezing], { members: 1 });
 
     await db.use(freezing).freeze();
@@ -299,17 +299,15 @@ describe("store rule 157: the commonest release follows if the active one cannot
 });
 
 describe("store rule 158: a release follows from the names in the code", () => {
-  test("the order of the machines and the bodies of their functions do not count", () => {
+  test("the order of the modules and the bodies of their functions do not count", () => {
     expect(releaseOf([oldBilling(), plain])).toEqual(releaseOf([plain, newBilling()]));
     expect(releaseOf([V1]).id).not.toBe(releaseOf([oldBilling()]).id);
   });
 
   test("an invalid version and too many names are refused", () => {
     const many = Array.from({ length: 1000 }, (_, at) => named(`${"m".repeat(60)}${at}`));
-    expect(() => defineMachine("a", { version: Number.NaN })).toThrow("version must be");
-    expect(() => kvStore({ machines: many })).toThrow(
-      "the names in all machines must have at most",
-    );
+    expect(() => defineModule("a", { version: Number.NaN })).toThrow("version must be");
+    expect(() => kvStore({ modules: many })).toThrow("the names in all modules must have at most");
   });
 });
 
@@ -345,8 +343,8 @@ describe("store rule 159: a program can list the releases, and wait for the end 
 
 describe("the messages of a rollout", () => {
   const accounts = table<{ city: string }>().index("byCity", "city");
-  const old = defineMachine("bank", { tables: { accounts } });
-  const next = defineMachine("bank", {
+  const old = defineModule("bank", { tables: { accounts } });
+  const next = defineModule("bank", {
     tables: {
       accounts: accounts.migrate("cents", (row: { city: string }) => ({ ...row, cents: 0 })),
     },
@@ -386,7 +384,7 @@ describe("the messages of a rollout", () => {
       return row;
     });
 
-    await deploy("n3", [defineMachine("bank", { tables: { accounts: stalling } })]);
+    await deploy("n3", [defineModule("bank", { tables: { accounts: stalling } })]);
     await clock.advance(7000);
 
     const text = "it tries its new migrations on all rows of bank.accounts: 1 so far";

@@ -1,13 +1,13 @@
 /** Tests of the events that wake parked jobs. */
 
 import { expect, test } from "vitest";
-import { defineMachine, table } from "../../../../src/index.ts";
+import { defineModule, table } from "../../../../src/index.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { releaseOf } from "../../../../src/store/protocol/releases.ts";
 import { QueueStore } from "../../support/queue-store.ts";
 
 const users = table<{ mail: string }>().unique("byMail", "mail");
-const release = releaseOf([defineMachine("m", { tables: { users }, commands: {} })]);
+const release = releaseOf([defineModule("m", { tables: { users }, commands: {} })]);
 const indexes = release.indexes.map((each) => ({
   ...each,
   isEnforced: true,

@@ -1,8 +1,8 @@
-/** A machine that both builds can run. */
+/** A module that both builds can run. */
 
-import { defineMachine, table } from "quorate";
+import { defineModule, table } from "quorate";
 
-export const bank = defineMachine("bank", {
+export const bank = defineModule("bank", {
   tables: { accounts: table() },
   commands: {
     deposit({ accounts }, name) {

@@ -55,13 +55,7 @@ export class Deployment {
     const member =
       id !== "n2"
         ? this.#spawn(version, ["service.mjs"], env)
-        : this.#spawn(version, [
-            this.#command(version),
-            "node",
-            ...place,
-            "--machines",
-            "bank.mjs",
-          ]);
+        : this.#spawn(version, [this.#command(version), "node", ...place, "--modules", "bank.mjs"]);
     this.#members.set(id, member);
     return member.ended;
   }

@@ -2,7 +2,7 @@
 
 import { embed } from "quorate";
 
-const db = await embed({ machines: new URL("./bank.mjs", import.meta.url) });
+const db = await embed({ modules: new URL("./bank.mjs", import.meta.url) });
 process.once("SIGTERM", () => void db.close());
 db.member.on("error", (error) => {
   process.stderr.write(`${error.code}: ${error.message}\n`);

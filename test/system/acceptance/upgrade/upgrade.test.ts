@@ -10,7 +10,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
 import { clientsOf } from "../../../../bench/quorate/build.ts";
 import { HistoryRecorder, type HistoryValue } from "../../../../sim/simulator/history/history.ts";
 import { checkLinearizability } from "../../../../sim/simulator/history/linearizability.ts";
-import { defineMachine, table, type Client } from "../../../../src/index.ts";
+import { defineModule, table, type Client } from "../../../../src/index.ts";
 import { ROOT } from "../../../support/example.ts";
 import { Deployment, IDS, type Version } from "./deployment.ts";
 import { newCalls, writeNextBuild } from "./next-build.ts";
@@ -21,7 +21,7 @@ const LONG_TIMEOUT = { timeout: 60_000, interval: 50 };
 const SILENT = { info: () => undefined, warn: () => undefined, error: () => undefined };
 
 /** The names and types of `bank.mjs`. Clients run none of its code. */
-const bank = defineMachine("bank", {
+const bank = defineModule("bank", {
   tables: { accounts: table<number>() },
   commands: { deposit: (_tables, _name: string): number => 0 },
   queries: { balance: (_tables, _name: string): number => 0 },
@@ -62,7 +62,7 @@ async function checkData(client: Client): Promise<void> {
   );
 }
 
-/** Clients of both builds that use keys, a machine, a lock and a queue. Any error of a call fails the test. */
+/** Clients of both builds that use keys, a module, a lock and a queue. Any error of a call fails the test. */
 class Load {
   readonly history = new HistoryRecorder();
   readonly jobs: string[] = [];

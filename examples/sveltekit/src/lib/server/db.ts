@@ -2,7 +2,7 @@ import { building, dev } from "$app/env";
 import { embed } from "quorate";
 import { mail } from "./shop";
 
-export const db = await embed({ machines: "src/lib/server/shop.ts", reload: true });
+export const db = await embed({ modules: "src/lib/server/shop.ts", reload: true });
 
 if (!building) {
   void db.queue(mail).work(({ data }) => console.log(`mail to ${data.user}: ${data.seat} is yours`));

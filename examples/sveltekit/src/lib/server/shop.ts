@@ -1,8 +1,8 @@
-import { defineMachine, defineQueue, table } from "quorate";
+import { defineModule, defineQueue, table } from "quorate";
 
 export const mail = defineQueue<{ seat: string; user: string }>("mail");
 
-export const seats = defineMachine("seats", {
+export const seats = defineModule("seats", {
   tables: { owners: table<string>() },
   commands: {
     reserve({ owners, enqueue }, seat: string, user: string) {

@@ -14,8 +14,8 @@ import {
   type StoreCommand,
 } from "../../../../../src/store/protocol/commands.ts";
 import type { AnswerOfLeases } from "../../../../../src/store/protocol/leases.ts";
-import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
-import type { Machine } from "../../../../../src/store/protocol/define-machine.ts";
+import { defineModule, table } from "../../../../../src/store/protocol/define-module.ts";
+import type { Module } from "../../../../../src/store/protocol/define-module.ts";
 import type { PlainValue } from "../../../../../src/store/protocol/values.ts";
 import {
   decodeRequests,
@@ -39,8 +39,8 @@ import { END_SCHEDULES } from "../jobs/end-schedules.ts";
 type Reply = ClientResponse | { readonly type: "waiting" | "lost" };
 type Send = (body: RequestBody) => Promise<Reply>;
 
-/** A machine with the names that odd requests often have. It does not check its arguments. */
-const NOTES: Machine = defineMachine("a", {
+/** A module with the names that odd requests often have. It does not check its arguments. */
+const NOTES: Module = defineModule("a", {
   tables: { notes: table<PlainValue>() },
   commands: { a: ({ notes }, key: string, value: PlainValue) => notes.set(key, value) },
   queries: { b: ({ notes }, prefix: string) => notes.range({ prefix }) },
@@ -84,7 +84,7 @@ export const hostile: Feature = {
   type: "hostile",
   plan: withHostileClients,
   program: visitMembers,
-  machines: [NOTES],
+  modules: [NOTES],
   beforeEnding: lastVisit,
   ending: END_SCHEDULES,
   maxTtlMs: Math.max(LAST_EXPIRY_MS, LAST_RENEWAL_MS),

@@ -7,7 +7,7 @@ import { pack, variants } from "../../../../../src/raft/codec/rules.ts";
 import type { LogIndex } from "../../../../../src/raft/core/types.ts";
 import {
   attributed,
-  callsMachine,
+  callsModule,
   commands,
   encodeCommand,
   encodeJobBatch,
@@ -87,7 +87,7 @@ function encoded(material: Material, command: StoreCommand): Uint8Array {
   let packed = pack(commandRule, command);
   if (rng.chance(120_000)) packed = reshaped(rng, packed, junk(rng, maxLength));
   // The first byte is the kind of the command.
-  const kind = rng.chance(30_000) ? rng.below(10) : callsMachine(command) ? 4 : 0;
+  const kind = rng.chance(30_000) ? rng.below(10) : callsModule(command) ? 4 : 0;
   return Buffer.concat([Uint8Array.of(kind), encodeOddly(rng, packed)]);
 }
 

@@ -35,7 +35,7 @@ export const jobs: Feature = {
   plan: { turns: [3, 8], minSize: 1, maxSize: 3 },
   program: work,
   checks: [JobChecks, ClaimChecks, Provider],
-  machines: [tally],
+  modules: [tally],
   ending: { type: "work", call: "finish all jobs", program: finishJobs },
 };
 

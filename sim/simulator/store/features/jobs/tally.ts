@@ -1,11 +1,11 @@
-/** The machine whose command ends some jobs of `jobs.ts`. `job-done-once`: this command takes effect once if its job is done, and otherwise never. */
+/** The module whose command ends some jobs of `jobs.ts`. `job-done-once`: this command takes effect once if its job is done, and otherwise never. */
 
-import { defineMachine, table } from "../../../../../src/store/protocol/define-machine.ts";
+import { defineModule, table } from "../../../../../src/store/protocol/define-module.ts";
 
 /** The key that every command reads. Other jobs increment it, which causes conflicts. */
 export const TOTAL_KEY = "tally/counts/total";
 
-export const tally = defineMachine("tally", {
+export const tally = defineModule("tally", {
   tables: { counts: table<number>() },
   commands: {
     mark({ counts }, id: string, throws: boolean) {

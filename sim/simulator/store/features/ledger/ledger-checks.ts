@@ -1,5 +1,5 @@
 /**
- * Compares what the callers of the machine in `machine.ts` are told with the history of its keys, as a watch would show it. The checks know
+ * Compares what the callers of the module in `module.ts` are told with the history of its keys, as a watch would show it. The checks know
  * nothing about conditions, sessions or further runs.
  *
  * `serializable-commands`: every answer is true at some moment of its call, and a command reads the values that the keys have just before its writes. So all
@@ -20,13 +20,13 @@ import {
   LEDGER_QUEUE,
   RECEIPT_KEYS,
   VERSION_CELL,
-} from "./machine.ts";
-import type { Labels, Run } from "./machine.ts";
+} from "./module.ts";
+import type { Labels, Run } from "./module.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
 import type { KeyOperation } from "../../clients/operation.ts";
 import type { Scene } from "../../clients/process.ts";
 
-/** The answer to a call on the keys of the machine. It is empty if the outcome of the call is unknown. */
+/** The answer to a call on the keys of the module. It is empty if the outcome of the call is unknown. */
 export interface LedgerAnswer {
   /** Values that the keys must have had together at some moment of the call. */
   readonly seen?: Labels;

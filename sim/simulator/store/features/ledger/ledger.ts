@@ -1,9 +1,9 @@
-/** Programs that call the commands and queries of the machine in `machine.ts`, next to plain writes and reads of the same keys. */
+/** Programs that call the commands and queries of the module in `module.ts`, next to plain writes and reads of the same keys. */
 
 import type { RaftError } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./machine.ts";
-import type { Change, Plan, Run } from "./machine.ts";
+import { CELL_PREFIX, CELLS, labelOf, ledgerOf, cellWith } from "./module.ts";
+import type { Change, Plan, Run } from "./module.ts";
 import { broken, says, type Process, type Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import { LedgerChecks, type LedgerAnswer } from "./ledger-checks.ts";
@@ -24,7 +24,7 @@ const CONTENDED_MS = 10_000;
 /** Number of plain writes that the steady writer keeps in flight. */
 const STEADY_WRITES = 3;
 
-/** `application.ts` gives each member its version of the machine. */
+/** `application.ts` gives each member its version of the module. */
 export const ledger: Feature = {
   type: "ledger",
   plan: withLedgers,
@@ -34,7 +34,7 @@ export const ledger: Feature = {
   maxTtlMs: 0,
 };
 
-/** Replaces a few writes by programs that use a machine, in half of the seeds. They start in groups, so that they compete. */
+/** Replaces a few writes by programs that use a module, in half of the seeds. They start in groups, so that they compete. */
 function withLedgers(schedule: Schedule): Schedule {
   const rng = new Rng(schedule.seed, "generate ledgers");
   if (rng.chance(500_000)) return schedule;
@@ -101,7 +101,7 @@ async function loseAnswers(process: Process, nextId: () => string): Promise<void
   await Promise.all([write, ...commands]);
 }
 
-/** `machine-calls-end`: after the faults, commands and queries end, although another client writes their key all the time. */
+/** `module-calls-end`: after the faults, commands and queries end, although another client writes their key all the time. */
 async function contend(process: Process): Promise<Step> {
   const { kv, clock, number } = process;
   const [cell = ""] = CELLS;
@@ -122,7 +122,7 @@ async function contend(process: Process): Promise<Step> {
   const failed = steps.find(({ isAnswered }) => isAnswered !== true);
   if (failed === undefined) return says("has competed");
   return broken(
-    "machine-calls-end",
+    "module-calls-end",
     `${failed.answer} next to a steady writer, after the faults have ended`,
   );
 }
@@ -188,10 +188,10 @@ function change(
 
 function query(process: Process, _id: string, timeoutMs: number): Promise<CallStep> {
   const { store, clock, rng } = process;
-  const machine = store.use(ledgerOf(clock), { timeoutMs });
+  const module = store.use(ledgerOf(clock), { timeoutMs });
   const name = rng.pick(["look", "scan"] as const);
   return attempt(process, name, undefined, async () => {
-    const seen = await (name === "look" ? machine.look() : machine.scan(rng.below(8)));
+    const seen = await (name === "look" ? module.look() : module.scan(rng.below(8)));
     return told(`finds ${JSON.stringify(seen)}`, { seen });
   });
 }

@@ -12,7 +12,7 @@ import { Rng } from "../../../util/random.ts";
 import { Swarm } from "../../../util/swarm.ts";
 import { differenceOf } from "../../../util/values.ts";
 import { broken, ignoreFault, says, withoutFrames, type Step } from "../../clients/process.ts";
-import type { Answer } from "./machine.ts";
+import type { Answer } from "./module.ts";
 import { copied, describePlain, isRow, KEYS, levelOf, listOf, type Row } from "./program.ts";
 import { attempt, rowFor, type Visit } from "./visits.ts";
 
@@ -26,13 +26,13 @@ const MAX_DATA_LENGTH = 3000;
 
 /** Runs the jobs of all processes. A plain job writes rows. */
 export function work(each: Visit): Promise<unknown> {
-  const { store, program, machine, rng, ending } = each;
+  const { store, program, module, rng, ending } = each;
   const options = { signal: ending, graceMs: 0, concurrency: 4 };
   const plain = withoutFrames(({ id, data }, tx) => {
     check(each, id, data);
     for (const table of listOf(2, () => rng.pick(program.tables))) {
       const row = rowFor({ ...each, table, id: `job ${id}` });
-      tx.table(store.table(machine, table.name)).put(program.keyToWrite(rng), row);
+      tx.table(store.table(module, table.name)).put(program.keyToWrite(rng), row);
     }
     return valueOf(each, `result ${id}`);
   });
@@ -106,7 +106,7 @@ async function run(each: Visit, data: unknown, flow: Flow): Promise<unknown> {
     new Swarm(program.seed, "step writes", WRITES),
   ];
   const table = rng.pick(program.tables);
-  const own = { ...each, table, rows: each.store.table(each.machine, table.name) };
+  const own = { ...each, table, rows: each.store.table(each.module, table.name) };
   let [held, isMixed]: [Row | undefined, boolean] = [undefined, false];
   check(each, flow.id, data);
   for (const [at, kind] of stepsOf(each, flow.id).entries()) {
@@ -138,14 +138,14 @@ async function run(each: Visit, data: unknown, flow: Flow): Promise<unknown> {
 }
 
 async function readRow(each: Visit, way: (typeof READS)[number], key: string): Promise<unknown> {
-  const { store, rows, table, machine, build } = each;
+  const { store, rows, table, module, build } = each;
   const [options, question] = [{ timeoutMs: 600 }, { table: table.name, equal: [key] }];
   if (way === "get") return (await rows.get(key, options)).value;
   if (way === "range")
     return (await rows.range({ start: key, limit: 1 }, options)).entries[0]?.value;
   if (way === "transaction")
     return await store.transaction((tx) => tx.table(rows).get(key), options);
-  const calls = store.use(machine, options);
+  const calls = store.use(module, options);
   const result = await (way === "query" ? calls.get(question) : calls.act("step", [question]));
   const { answers, found } = result as { answers?: Answer[]; found?: unknown[] };
   const row = answers?.[0]?.found ?? found?.[0];

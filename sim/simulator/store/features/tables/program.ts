@@ -11,7 +11,7 @@ import { Rng } from "../../../util/random.ts";
 import { Swarm } from "../../../util/swarm.ts";
 import { describeValue, isObject, valuesOf, type ValueKind } from "../../../util/values.ts";
 
-export const MACHINE = "depot";
+export const MODULE = "depot";
 
 /** The keys of each table, in their order. The last two have another order in UTF-8. */
 export const KEYS: readonly string[] = ["a", "a/", "aa", "b", "c", "d", "e", "f", "😀", "\uffff"];
@@ -210,7 +210,7 @@ function drawTable(seed: number, at: number, mayMigrate: boolean): Table {
   return {
     name: `rows${at}`,
     storedName,
-    prefix: `${MACHINE}/${storedName}/`,
+    prefix: `${MODULE}/${storedName}/`,
     hasSchema: rng.chance(600_000),
     fields,
     indexes: [...new Map(indexes).values()],

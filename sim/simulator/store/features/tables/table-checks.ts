@@ -27,9 +27,9 @@ import type { KeyOperation } from "../../clients/operation.ts";
 import type { Scene } from "../../clients/process.ts";
 import { compareValues, isComplete, valuesIn } from "../../model/naive-indexes.ts";
 import type { NaiveIndexes } from "../../model/naive-indexes.ts";
-import { CANARY, carryOut, RECEIPT_PREFIX } from "./machine.ts";
-import type { Answer, Entry, Question, Receipt, Rows } from "./machine.ts";
-import { describePlain, FRAGILE, isRow, KEYS, levelOf, MACHINE, migrated } from "./program.ts";
+import { CANARY, carryOut, RECEIPT_PREFIX } from "./module.ts";
+import type { Answer, Entry, Question, Receipt, Rows } from "./module.ts";
+import { describePlain, FRAGILE, isRow, KEYS, levelOf, MODULE, migrated } from "./program.ts";
 import { parsed, programOf, type Build, type Program, type Table } from "./program.ts";
 
 /** The values of one table, as they are stored. */
@@ -121,7 +121,7 @@ export class TableChecks {
       const index = after.indexes.find(({ id }) => key.startsWith(id));
       const found = (written.has(key) ? written : before.entries).get(key);
       if (
-        index?.machine !== MACHINE ||
+        index?.module !== MODULE ||
         index.state === "dropping" ||
         deepEqual(found, after.entries.get(key))
       )
@@ -203,7 +203,7 @@ export class TableChecks {
     };
     for (const table of program.tables)
       this.#checkIndexes(table, rowsOf(before, table), tables.get(table.name) ?? new Map(), at);
-    if (store.releases.length > 1 && store.versionAt(MACHINE, at) === CANARY)
+    if (store.releases.length > 1 && store.versionAt(MODULE, at) === CANARY)
       this.#report("canary-never-migrates", `a canary begins its migration at index ${at}`);
   }
 

@@ -16,14 +16,14 @@ import { isComplete, listingOf, valuesIn } from "../../model/naive-indexes.ts";
 import type { Feature } from "../feature.ts";
 import { attempt, claims, rowFor, visitsOf, written, type Visit } from "./visits.ts";
 import { carry, enqueue, work } from "./flows.ts";
-import { ask, firstBuildMs, lateBuildsMs, swapped } from "./machine.ts";
-import type { Act, Answer, Entry, Question } from "./machine.ts";
+import { ask, firstBuildMs, lateBuildsMs, swapped } from "./module.ts";
+import type { Act, Answer, Entry, Question } from "./module.ts";
 import {
   describePlain,
   isRow,
   KEYS,
   listOf,
-  MACHINE,
+  MODULE,
   Program,
   type Build,
   type Table,
@@ -83,8 +83,8 @@ async function* visit(process: Process): AsyncGenerator<Step, Step> {
   const { store, clock, rng, ending, timeoutMs } = process;
   const next = visitsOf(process);
   const first = next();
-  const { program, machine, pace } = first;
-  const release = releaseOf([machine]);
+  const { program, module, pace } = first;
+  const release = releaseOf([module]);
   const reported = { id: release.id, migrations: migrationMarkOf(release) };
   partsOf(store).leases.calls.release = () => reported;
   const calls: Promise<unknown>[] = [work(first)];
@@ -126,7 +126,7 @@ function fill(each: Visit, key: string): Promise<Step> {
 }
 
 function command(each: Visit, first: readonly Act[] = []): Promise<Step> {
-  const { store, rng, id, program, machine, options } = each;
+  const { store, rng, id, program, module, options } = each;
   // Small commands are more likely to share an entry.
   const length = first.length === 0 ? rng.between(1, 4) : rng.pick([0, 0, 0, 1, 3]);
   const others = listOf(length, (): Act => {
@@ -143,7 +143,7 @@ function command(each: Visit, first: readonly Act[] = []): Promise<Step> {
   });
   const acts = [...first, ...others];
   return attempt(each, `act ${shown(acts)}`, async () =>
-    written(id, describePlain(await store.use(machine, options).act(id, acts))),
+    written(id, describePlain(await store.use(module, options).act(id, acts))),
   );
 }
 
@@ -234,7 +234,7 @@ function write(each: Visit, way?: (typeof WRITES)[number]): Promise<Step> {
 
 /** Reads in one way, and follows the cursor. `expired` is the id of a row whose lifetime is over. */
 async function read(each: Visit, expired?: string): Promise<void> {
-  const { rng, program, machine, table, options, clock } = each;
+  const { rng, program, module, table, options, clock } = each;
   const way = each.pick("reads", READS);
   if (way === "cache") return void (await attempt(each, "read the cache", () => readCache(each)));
   const client = (way.endsWith("service") ? each.embedded() : undefined) ?? each.store;
@@ -242,7 +242,7 @@ async function read(each: Visit, expired?: string): Promise<void> {
   const others = listOf(rng.below(3), () => questionOf(rng.pick(program.tables), rng));
   const send = async (question: Question) => {
     type Answers = { build: Build; answers: readonly (Answer | null)[] };
-    const [calls, rows] = [client.use(machine, options), client.table(machine, table.name)];
+    const [calls, rows] = [client.use(module, options), client.table(module, table.name)];
     if (!isDirect && question.range === undefined) return (await calls.get(question)) as Answers;
     const pauseMs = rng.below(rng.pick([1, 20, 250]));
     if (!isDirect) return (await calls.ask([question, ...others], pauseMs)) as Answers;
@@ -285,9 +285,9 @@ async function read(each: Visit, expired?: string): Promise<void> {
 
 /** `migration-keeps-lifetime`: a row has a lifetime exactly if the model says so. */
 function get(each: Visit, client: Visit["store"]): Promise<Step> {
-  const [{ table, machine, options }, key] = [each, each.rng.pick(KEYS)];
+  const [{ table, module, options }, key] = [each, each.rng.pick(KEYS)];
   return attempt(each, `get ${key}`, async () => {
-    const found = await client.table(machine, table.name).get(key, options);
+    const found = await client.table(module, table.name).get(key, options);
     const { value, expiresInMs } = found;
     const isMortal = expiresInMs !== undefined;
     if (value !== undefined)
@@ -356,7 +356,7 @@ function list(each: Visit): Promise<Step> {
       options,
     );
     const last = answer.migrations.findLast(
-      (one) => one.machine === MACHINE && one.table === table.storedName,
+      (one) => one.module === MODULE && one.table === table.storedName,
     );
     const text = `lists ${JSON.stringify(last)}`;
     if (last?.state !== "done") return says(text);

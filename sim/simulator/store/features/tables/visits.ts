@@ -5,7 +5,7 @@ import type { RaftError } from "../../../../../src/raft/errors.ts";
 import type { Cache } from "../../../../../src/store/client/cache.ts";
 import { Swarm } from "../../../util/swarm.ts";
 import { broken, says, type Process, type Step } from "../../clients/process.ts";
-import { machineOf } from "./machine.ts";
+import { moduleOf } from "./module.ts";
 import { created, programOf, type Program, type Row, type Table } from "./program.ts";
 import { TableChecks, type State } from "./table-checks.ts";
 
@@ -20,7 +20,7 @@ export function visitsOf(process: Process) {
   const { store, clock, rng, number, variant, schedule } = process;
   const program = programOf(schedule) as Program;
   const build = { isNew: variant > 0, isWide: rng.chance(500_000) };
-  const machines = [undefined, 2].map((version) => machineOf(program, clock, build, { version }));
+  const modules = [undefined, 2].map((version) => moduleOf(program, clock, build, { version }));
   const caches = new Map<Table, Promise<Cache<unknown> | undefined>>();
   const pick = <Name extends string>(label: string, names: readonly Name[]): Name =>
     new Swarm(program.seed, label, names).pick(rng);
@@ -28,10 +28,10 @@ export function visitsOf(process: Process) {
   const pace = Math.max(1, process.timeoutMs / 4000);
   let calls = 0;
   return (table = rng.pick(program.tables)) => {
-    const [id, machine] = [`${number + 1}.${(calls += 1)}`, rng.pick(machines)];
+    const [id, module] = [`${number + 1}.${(calls += 1)}`, rng.pick(modules)];
     const options = { timeoutMs: rng.pick([30, 300, 300, 2000]) };
-    const rows = store.table(machine, table.name);
-    return { ...process, program, build, caches, pick, pace, id, machine, options, table, rows };
+    const rows = store.table(module, table.name);
+    return { ...process, program, build, caches, pick, pace, id, module, options, table, rows };
   };
 }
 

@@ -6,7 +6,7 @@ import { rateLimitStore } from "../../../../../src/store/adapters/rate-limit.ts"
 import { sessionStore, type SessionStore } from "../../../../../src/store/adapters/sessions.ts";
 import type { ScanOptions } from "../../../../../src/store/protocol/ranges.ts";
 import type { Process } from "../../clients/process.ts";
-import { shop } from "./machine.ts";
+import { shop } from "./module.ts";
 import { AMOUNT, dateAt, expect, expectMonth, fail, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
 

@@ -28,7 +28,7 @@ import {
   values,
   windows,
 } from "./keys.ts";
-import { machines, shop } from "./machine.ts";
+import { modules, shop } from "./module.ts";
 import { Mismatch, type Tourist } from "./tour.ts";
 import { cancelling, moments, outage, pauses, signals, steps, undoing } from "./workflows.ts";
 import { broken, LAST_RENEWAL_MS, says, type Process, type Step } from "../../clients/process.ts";
@@ -43,7 +43,7 @@ const TOURS = Object.entries({
   ranges,
   leases,
   elections,
-  machines,
+  modules,
   settings,
   waitingJobs,
   runningJobs,
@@ -88,7 +88,7 @@ export const tours: Feature = {
   type: "tour",
   plan: withTours,
   program: tour,
-  machines: [shop],
+  modules: [shop],
   ending: END_SCHEDULES,
   maxTtlMs: Math.max(LAST_EXPIRY_MS, LAST_RENEWAL_MS),
   isPunctual: true,

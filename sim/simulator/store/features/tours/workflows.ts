@@ -7,7 +7,7 @@ import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
 import { workflow, type Flow } from "../../../../../src/store/client/jobs/workflow.ts";
 import type { AnySignals } from "../../../../../src/store/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
-import { shop } from "./machine.ts";
+import { shop } from "./module.ts";
 import { dateAt, expect, failureOf, MONTH_MS, type Tour, type Tourist } from "./tour.ts";
 
 const JOB = { id: "a", maxAttempts: 3, backoff: { baseMs: 10, maxMs: 20 } };

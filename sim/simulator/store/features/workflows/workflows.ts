@@ -27,7 +27,7 @@ export const workflows: Feature = {
   type: "workflow",
   plan: replacing("put", "workflow", PROCESSES, 333_333),
   program: organize,
-  machines: [tally],
+  modules: [tally],
   ending: { type: "workflow", call: "finish all workflows", program: finishTrips },
 };
 

@@ -1,4 +1,4 @@
-import { seats } from "../../../machines/shop";
+import { seats } from "../../../quorate/shop";
 import { db } from "../../../plugins/db";
 
 export default defineEventHandler((event) => {

@@ -1,9 +1,0 @@
-/** The table of `greedy-machine.mjs` with the maximum number of indexes, each with the maximum number of fields. Uses the built package. */
-
-import { defineMachine, table } from "../../../dist/bundles/src/index.js";
-
-let values = table().unique("abcd", "a", "b", "c", "d").count("dcba", "d", "c", "b", "a");
-for (const name of ["abdc", "acbd", "bacd", "bcad", "cabd", "dabc"])
-  values = values.index(name, ...name.split(""));
-
-export const greedy = defineMachine("greedy", { tables: { values } });
