@@ -162,7 +162,7 @@ async function findBuild(build: Build): Promise<Found> {
 
 async function findOthers({ rttMs, plan }: Options): Promise<Found> {
   const quorate = await describeBuild(THIS_BUILD);
-  if (running !== undefined || plan.machine !== undefined)
+  if (running !== undefined || plan.stateMachine !== undefined)
     return { compared: NO_OTHERS, versions: { quorate }, absent: [] };
   // Redis has no replica.
   const isDirect = rttMs === undefined;

@@ -80,8 +80,8 @@ export interface Plan {
   /** The data set of the shop, and its number of orders. By default, each section has its own number. */
   readonly data: Shop["data"];
   readonly orders?: number | undefined;
-  /** The file of `--machine`. */
-  readonly machine?: string | undefined;
+  /** The file of `--state-machine`. */
+  readonly stateMachine?: string | undefined;
   /** Whether `library` measures only the counter, for the summary. */
   readonly isBrief?: boolean;
 }
@@ -170,7 +170,7 @@ The main sections, as in --only writes,jobs:
 Options:
   --only SECTION[,..]     only these sections
   --all                   all sections, with more loads and longer measurements; takes about an hour
-  --machine FILE          measure your own code: a file that exports machine and workload, and optionally storage and transport
+  --state-machine FILE    measure your own code: a file that exports stateMachine and workload, and optionally storage and transport
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
   --rtt MS                add a round trip of 1 to ${MAX_RTT_MS} ms between the members, as in zones (2) or regions (70)
   --endpoints LIST        put a running cluster under full load, with ${WITH_ENDPOINTS.join(", ")}: host:port,host:port,...
@@ -217,7 +217,7 @@ function valuesOf(args: readonly string[]) {
     options: {
       all: flag,
       only: text,
-      machine: text,
+      "state-machine": text,
       against: text,
       rtt: text,
       endpoints: text,
@@ -257,15 +257,15 @@ function parse(args: readonly string[]): Options {
   const data = DATA_SETS.find((name) => name === (values["data-set"] ?? base.data));
   if (data === undefined)
     throw new Error(`--data-set takes ${DATA_SETS.join(" or ")}, not ${values["data-set"]}`);
-  const machine = machineFrom(values);
-  const isSummary = !all && (only ?? against ?? machine) === undefined;
+  const stateMachine = stateMachineFrom(values);
+  const isSummary = !all && (only ?? against ?? stateMachine) === undefined;
   const plan: Plan = {
     ...base,
-    machine,
+    stateMachine,
     isBrief: isSummary,
     data,
     orders: numberFrom("orders", values.orders) ?? base.orders,
-    sections: machine !== undefined ? ["library"] : sectionsFor(values, base.sections),
+    sections: stateMachine !== undefined ? ["library"] : sectionsFor(values, base.sections),
     clients: numbersFrom("clients", values.clients) ?? base.clients,
     warmUpFactor,
     measureMs: seconds * 1000,
@@ -276,14 +276,14 @@ function parse(args: readonly string[]): Options {
   return { plan, isSummary, json, against, rttMs, running, report };
 }
 
-function machineFrom(values: Values): string | undefined {
-  if (values.machine === undefined) return undefined;
+function stateMachineFrom(values: Values): string | undefined {
+  if (values["state-machine"] === undefined) return undefined;
   const other = (["only", "all", "rtt", "endpoints"] as const).find((name) => values[name]);
   if (other !== undefined)
-    throw new Error(`--machine starts three members of its own, and excludes --${other}`);
-  if (!existsSync(values.machine))
-    throw new Error(`--machine takes a file, but ${values.machine} does not exist`);
-  return resolve(values.machine);
+    throw new Error(`--state-machine starts three members of its own, and excludes --${other}`);
+  if (!existsSync(values["state-machine"]))
+    throw new Error(`--state-machine takes a file, but ${values["state-machine"]} does not exist`);
+  return resolve(values["state-machine"]);
 }
 
 /** A measurement must last many round trips. A warm-up gets less time, because it would always take its maximum. */

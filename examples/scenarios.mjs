@@ -10,7 +10,7 @@ const bank = {
   commands: { deposit: (state, amount) => (state.total += amount) },
 };
 
-await scenario({ machine: bank, members: 3 }, async (cluster) => {
+await scenario({ stateMachine: bank, members: 3 }, async (cluster) => {
   const old = await cluster.leader();
   cluster.isolate(old);
   const lost = old.propose("deposit", 5).catch(() => "lost");
@@ -25,7 +25,7 @@ console.log("a leader that is cut off cannot commit");
 
 const total = (state) => state.total;
 
-await scenario({ machine: bank }, async (cluster) => {
+await scenario({ stateMachine: bank }, async (cluster) => {
   const old = await cluster.leader();
   cluster.isolate(old);
   await (await cluster.leader({ except: old })).propose("deposit", 7);
@@ -35,7 +35,7 @@ await scenario({ machine: bank }, async (cluster) => {
 console.log("only a local read can be stale");
 
 // The leader crashes while it hands over, and its message is late.
-await scenario({ machine: bank, members: 5 }, async (cluster) => {
+await scenario({ stateMachine: bank, members: 5 }, async (cluster) => {
   const old = await cluster.leader();
   await old.propose("deposit", 7);
   const heir = cluster.members.find((member) => member !== old);
@@ -60,7 +60,7 @@ console.log("an interrupted transfer loses no write");
 // Entries travel one by one, so an old entry can arrive without the new leader's own.
 const tuning = { maxAppendBytes: 1, maxInflightAppends: 1 };
 
-await scenario({ machine: bank, members: 5, tuning }, async (cluster) => {
+await scenario({ stateMachine: bank, members: 5, tuning }, async (cluster) => {
   const leads = (member) => member.status().role === "leader";
 
   // (a) s1 copies a deposit only to s2.

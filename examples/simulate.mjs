@@ -19,5 +19,5 @@ const workload = async ({ random, propose, read }) => {
   if (random.below(4) > 0) await propose(Uint8Array.of(random.between(1, 9)));
   else await read();
 };
-const { runs, answered, faults } = await simulate({ machine: () => new Counter(), workload });
+const { runs, answered, faults } = await simulate({ stateMachine: () => new Counter(), workload });
 console.log(`${runs} runs, ${answered} calls answered, ${faults.crash} crashes survived`);

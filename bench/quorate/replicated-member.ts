@@ -1,5 +1,5 @@
 /**
- * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is `counter`, `level`, `bank`, `rows` or the file of `--machine`, and
+ * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is `counter`, `level`, `bank`, `rows` or the file of `--state-machine`, and
  * OPTIONS is a `MemberOptions` as JSON.
  */
 
@@ -26,10 +26,10 @@ interface Calls extends Pick<Replicated<object, never>, "node" | "ready" | "read
   readonly propose: (command: unknown, input?: unknown) => Promise<unknown>;
 }
 
-/** The exports of the file of `--machine`. */
+/** The exports of the file of `--state-machine`. */
 interface Subject {
   /** A definition, or a function that returns a `StateMachine`. */
-  readonly machine: object | (() => object);
+  readonly stateMachine: object | (() => object);
   readonly workload: (client: Pick<Calls, "propose">) => unknown;
   readonly storage?: (place: Place) => Storage | Promise<Storage>;
   readonly transport?: (place: Place) => Transport | Promise<Transport>;
@@ -50,7 +50,7 @@ const peers = members.map((member) => `${member.id}=${member.address}`).join();
 const raft = await importFrom(build, "quorate/raft");
 
 const counter: Subject = {
-  machine: {
+  stateMachine: {
     name: "counter",
     initial: { total: 0 },
     commands: { add: (state: { total: number }, add: number) => (state.total += add) },
@@ -67,7 +67,7 @@ const accounts = new Map(
 );
 let transfers = 0;
 const bank: Subject = {
-  machine: {
+  stateMachine: {
     name: "bank",
     initial: { accounts },
     commands: {
@@ -102,13 +102,15 @@ try {
   tellParent({ type: "error", message: `${subjectName}: ${messageOf(error)}` });
 }
 
-async function serve({ machine, workload, storage, transport }: Subject): Promise<void> {
-  if (!machine || typeof workload !== "function")
-    throw new Error("it must export machine and the function workload");
+async function serve({ stateMachine, workload, storage, transport }: Subject): Promise<void> {
+  if (!stateMachine || typeof workload !== "function")
+    throw new Error("it must export stateMachine and the function workload");
   const place = { id, folder, address: members.find((each) => each.id === id)?.address ?? "" };
   if (storage) await mkdir(folder, { recursive: true });
   const replica = await replicate({
-    ...(typeof machine === "function" ? { stateMachine: (machine as () => object)() } : machine),
+    ...(typeof stateMachine === "function"
+      ? { stateMachine: (stateMachine as () => object)() }
+      : stateMachine),
     id,
     peers,
     ...(storage ? { storage: await storage(place) } : { data: folder }),

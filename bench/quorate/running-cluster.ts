@@ -57,7 +57,7 @@ export class RunningCluster implements System {
       if (stateMachine !== STORE_NAME)
         throw rejection(
           "RAFT_INVALID_OPTION",
-          `--endpoints measures the store, but this cluster runs your own state machine "${stateMachine}". Measure that with --machine FILE`,
+          `--endpoints measures the store, but this cluster runs your own state machine "${stateMachine}". Measure that with --state-machine FILE`,
         );
       const description = `${given.endpoints.join(", ")} has ${plural(members.length, "member")}`;
       return new RunningCluster(access, client, description);

@@ -30,13 +30,13 @@ const IN_SERVICE: readonly Workload[] = [
 ];
 
 export async function measureLibrary(run: Run, clusters: Clusters): Promise<void> {
-  const { machine, isBrief } = run.plan;
+  const { stateMachine, isBrief } = run.plan;
   const clustersOf = (subject: string) => {
     const command = [process.execPath, programPath("quorate/replicated-member.js"), subject];
     return clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, { command }));
   };
-  if (machine !== undefined)
-    return measureCalls(run, await clustersOf(machine), "calls of workload");
+  if (stateMachine !== undefined)
+    return measureCalls(run, await clustersOf(stateMachine), "calls of workload");
   if (isBrief) return measureCalls(run, await clustersOf("counter"), "Raft alone: commands");
   const hashicorp = await hashicorpOf(clusters);
   const counters = await clustersOf("counter");
@@ -47,7 +47,7 @@ export async function measureLibrary(run: Run, clusters: Clusters): Promise<void
   await measureCalls(run, systems, "commands");
   for (const workload of IN_SERVICE) await run.measureLoad(counters, workload);
   await clusters.stop();
-  // With the same unit, the latencies of both machines would count as one figure.
+  // With the same unit, the latencies of both state machines would count as one figure.
   await measureCalls(run, await clustersOf("bank"), "transfers", "bank customers");
 }
 

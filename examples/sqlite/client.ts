@@ -3,8 +3,8 @@
 import { RaftClient } from "quorate/raft-clients";
 import type { CallOptions } from "quorate/raft-clients";
 import { newStamp } from "./functions.ts";
-import { encodeCommand } from "./machine.ts";
-import type { Args, Result, Row, SqliteMachine } from "./machine.ts";
+import { encodeCommand } from "./state-machine.ts";
+import type { Args, Result, Row, SqliteStateMachine } from "./state-machine.ts";
 
 /** The call has failed, and has changed nothing. `code` is SQLite's, or `REFUSED`. */
 export class SqlError extends Error {
@@ -17,7 +17,7 @@ export class SqlError extends Error {
 }
 
 export function connect(endpoints: readonly string[]) {
-  const client = RaftClient.connect<SqliteMachine>({ endpoints, stateMachine: "sqlite" });
+  const client = RaftClient.connect<SqliteStateMachine>({ endpoints, stateMachine: "sqlite" });
   return {
     /** Runs a transaction. Resolves with the rows of its last statement, when a majority has it on disk. */
     async run(name: string, args: Args = {}, options?: CallOptions): Promise<Row[]> {

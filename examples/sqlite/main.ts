@@ -5,7 +5,7 @@ import { json } from "node:stream/consumers";
 import { RaftError } from "quorate/raft";
 import { bank } from "./bank.ts";
 import { connect, SqlError } from "./client.ts";
-import type { Args } from "./machine.ts";
+import type { Args } from "./state-machine.ts";
 import { startMember } from "./member.ts";
 
 const MAX_BODY_BYTES = 1024 * 1024;

@@ -3,7 +3,7 @@
 import { join } from "node:path";
 import { withClients } from "quorate/raft-clients";
 import { fileStorage, RaftNode, TcpTransport } from "quorate/raft";
-import { SqliteMachine } from "./machine.ts";
+import { SqliteStateMachine } from "./state-machine.ts";
 import type { Version } from "./versions.ts";
 
 export async function startMember(versions: readonly Version[]) {
@@ -12,7 +12,7 @@ export async function startMember(versions: readonly Version[]) {
     .map((peer) => peer.split("="))
     .map(([id, address]) => ({ id, address }));
   // Inside the folder of the log, so that its lock and its quota cover the database.
-  const machine = new SqliteMachine(join(DATA, "state"), versions);
+  const machine = new SqliteStateMachine(join(DATA, "state"), versions);
   const node = await RaftNode.start({
     id,
     ...(JOIN ? { join: JOIN.split(","), address: members.find((member) => member.id === id)?.address } : { members }),

@@ -16,13 +16,18 @@ import { stateMachineOf } from "../../src/raft/json/json-state.ts";
 import { callRules, checkOptions, group } from "../../src/raft/util/check-options.ts";
 import { isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";
 import { isKept, NamedCall, type DefinitionCalls } from "./operation.ts";
-import type { CustomOptions, MachineSeen, SimulatedClient, SimulateOptions } from "./options.ts";
+import type {
+  CustomOptions,
+  StateMachineSeen,
+  SimulatedClient,
+  SimulateOptions,
+} from "./options.ts";
 import { raftErrorIn } from "./planned-calls.ts";
 import type { Calls } from "./state-machine/workload.ts";
 
 /**
- * Options of `simulate` for the definition of `replicate`. In `invariant` and `atEnd`, `machine.query()` returns a copy of the state, and
- * `machine.version()` the version that it belongs to.
+ * Options of `simulate` for the definition of `replicate`. In `invariant` and `atEnd`, `stateMachine.query()` returns a copy of the state, and
+ * `stateMachine.version()` the version that it belongs to.
  */
 export interface SimulateDefinitionOptions<
   State extends object,
@@ -32,13 +37,13 @@ export interface SimulateDefinitionOptions<
   Previous = never,
 > extends Omit<
   SimulateOptions<MachineOf<State | StatesOf<Previous>>, Model>,
-  "machine" | "workload" | "whileLeading" | "invariant"
+  "stateMachine" | "workload" | "whileLeading" | "invariant"
 > {
   /**
    * The object with `name`, `initial` and `commands`. If it has `previous`, the members begin with that code. Some get the new code and lose
    * it again, and then all get it. `maxVersion` is ignored. The profile `"members"` runs only the new version.
    */
-  readonly machine: CheckedDefinition<State, Commands, Previous, Schemas>;
+  readonly stateMachine: CheckedDefinition<State, Commands, Previous, Schemas>;
   /**
    * Like `SimulateOptions.workload`, with the calls of `replicate`. If a release adds or removes a command, the workload need not catch its
    * `RAFT_OTHER_RELEASE`. That error then ends the call of the workload.
@@ -50,7 +55,7 @@ export interface SimulateDefinitionOptions<
   /** Like `SimulateOptions.invariant`. It also gets `state`, a copy of the member's state. */
   readonly invariant?:
     | ((
-        seen: MachineSeen<MachineOf<State | StatesOf<Previous>>, Model> & {
+        seen: StateMachineSeen<MachineOf<State | StatesOf<Previous>>, Model> & {
           readonly state: NoInfer<State | StatesOf<Previous>>;
         },
       ) => unknown)
@@ -64,7 +69,7 @@ export interface SimulateDefinitionOptions<
 
 type MachineOf<State> = { query(): State; version(): number } & StateMachine;
 
-/** The argument of a workload in `simulate` and in `quorate bench --machine`, as in `(client: DefinitionClient<typeof till>) => ...`. */
+/** The argument of a workload in `simulate` and in `quorate bench --state-machine`, as in `(client: DefinitionClient<typeof till>) => ...`. */
 export type DefinitionClient<Given extends { readonly commands: object }, Model = undefined> = Omit<
   SimulatedClient<StateMachine, Model>,
   "propose" | "read"
@@ -73,21 +78,25 @@ export type DefinitionClient<Given extends { readonly commands: object }, Model 
 
 /** Replaces a definition in the options by its state machine, and also returns the definition. Other options stay unchanged. @internal */
 export function withMachine(options: unknown): [CustomOptions, AnyDefinition?] {
-  if (!isObject(options) || !isObject(options["machine"]) || !("initial" in options["machine"]))
+  if (
+    !isObject(options) ||
+    !isObject(options["stateMachine"]) ||
+    !("initial" in options["stateMachine"])
+  )
     return [options as CustomOptions];
   // The object may also have the other options of `replicate`.
-  const fields = Object.entries(options["machine"]).filter(
+  const fields = Object.entries(options["stateMachine"]).filter(
     ([name]) => name in definitionRules && name !== "maxVersion",
   );
   const definition = Object.fromEntries(fields) as object as AnyDefinition;
   throwIfInvalid([
-    ...group(definitionRules, REQUIRED)("machine", definition),
+    ...group(definitionRules, REQUIRED)("stateMachine", definition),
     ...(options["whileLeading"] === undefined
       ? []
-      : ["whileLeading must be a part of the definition in machine"]),
+      : ["whileLeading must be a part of the definition in stateMachine"]),
   ]);
   return [
-    { ...(options as object as CustomOptions), machine: () => stateMachineOf(definition) },
+    { ...(options as object as CustomOptions), stateMachine: () => stateMachineOf(definition) },
     definition,
   ];
 }

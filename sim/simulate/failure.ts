@@ -14,7 +14,7 @@ export interface FoundViolation {
   readonly state?: string | undefined;
   /** The file with the page of this run, the reason why it was not written, or how to get it. */
   readonly report?: string | undefined;
-  /** Whether the machine is a definition, whose author writes no `snapshot` and no `restore`. */
+  /** Whether the state machine is a definition, whose author writes no `snapshot` and no `restore`. */
   readonly isDefinition?: boolean;
   readonly finder?: "simulate" | "scenario";
 }
@@ -100,7 +100,7 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   determinism:
     "a run must depend only on its seed; look for variables that outlive a run, such as a top-level counter (keep them in `model`), and for clocks, randomness or I/O. " +
     "Packages for ids have such variables, too: in this test, use `crypto.randomUUID()` instead, `v7({})` for `v7()` of uuid, or `customRandom(urlAlphabet, 21, (size) => randomBytes(size))` for `nanoid`",
-  effect: "the workload must call `db`, or `propose` or `read` if there is a `machine`",
+  effect: "the workload must call `db`, or `propose` or `read` if there is a `stateMachine`",
   "work-finishes":
     "look for a timer or I/O in the handler: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
   "no-unexpected-stop":
@@ -115,12 +115,13 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
     "look for code in `apply` that changes the bytes of a command; `apply` must copy them first, because the log still uses them",
   "fresh-reads":
     "the result of `query` must depend only on the applied commands; look for clocks, randomness, or fields that `snapshot` leaves out",
-  "no-uncaught-error": "look for a promise that is not awaited, in the workload or in the machine",
+  "no-uncaught-error":
+    "look for a promise that is not awaited, in the workload or in the state machine",
   "calls-answered":
-    "look for a timer or I/O in the machine or in the workload: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
+    "look for a timer or I/O in the state machine or in the workload: simulated time has neither. A fake can also wait forever for a promise of a process that has died",
   "leader-elected":
-    "look for a timer or I/O in `durable.open`: simulated time has neither. If your machine has none, please report this as a bug in quorate",
-  "members-converge": "look for a timer or I/O in the machine: simulated time has neither",
+    "look for a timer or I/O in `durable.open`: simulated time has neither. If your state machine has none, please report this as a bug in quorate",
+  "members-converge": "look for a timer or I/O in the state machine: simulated time has neither",
 };
 
 const IMPURE =

@@ -13,7 +13,7 @@ export { SimulationError } from "./failure.ts";
 export type {
   Digest,
   HeldMessages,
-  MachineSeen,
+  StateMachineSeen,
   RunEnd,
   ScenarioCluster,
   ScenarioMember,

@@ -116,7 +116,7 @@ export function valueText(value: unknown): string {
 }
 
 /**
- * Copies a value, because a machine may return a part of its state, which changes with the next command. Returns the
+ * Copies a value, because a state machine may return a part of its state, which changes with the next command. Returns the
  * value itself if it cannot be copied.
  */
 export function kept(value: unknown): unknown {

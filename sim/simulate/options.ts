@@ -36,14 +36,14 @@ import { isKept, type DefinitionCalls } from "./operation.ts";
 import { innerOf } from "./state-machine/definition-checks.ts";
 import type { ExtendedMachine } from "../../src/raft/interfaces/extension.ts";
 
-/** Options of `simulate`. Only `machine` and `workload` are required. */
+/** Options of `simulate`. Only `stateMachine` and `workload` are required. */
 export interface SimulateOptions<Machine extends StateMachine, Model = undefined> {
   /**
-   * Creates a new, empty state machine. Called whenever a member starts, and to create the reference machines that members are compared
-   * with. Some reference machines apply commands while they write a snapshot, and these commands must not change the snapshot. Use the same
-   * code as in production, but the machine's promises must settle without timers and I/O, because simulated time has neither.
+   * Creates a new, empty state machine. Called whenever a member starts, and to create the reference state machines that members are compared
+   * with. Some reference state machines apply commands while they write a snapshot, and these commands must not change the snapshot. Use the same
+   * code as in production, but the state machine's promises must settle without timers and I/O, because simulated time has neither.
    */
-  readonly machine: () => Machine;
+  readonly stateMachine: () => Machine;
   /**
    * A function that acts as a client and calls `propose` and `read`. `simulate` calls it `callsPerSecond` times per simulated second at
    * random times, so calls overlap.
@@ -54,31 +54,31 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
   readonly workload: (client: SimulatedClient<Machine, Model>) => unknown;
   /** Like the option of `RaftNode.start`. It also gets the state machine of the leader, which it must not change. */
   readonly whileLeading?:
-    ((cluster: LedCluster, machine: Machine) => Uint8Array | undefined) | undefined;
+    ((cluster: LedCluster, stateMachine: Machine) => Uint8Array | undefined) | undefined;
   /**
    * Creates the model of a run: an object of your own in which the run can record what it expects. It is passed to
    * `workload`, `invariant` and `atEnd`.
    */
   readonly model?: (() => Model) | undefined;
   /**
-   * Throws or returns `false` if the state of a machine is invalid. Called after each batch of commands on each member. Must be
+   * Throws or returns `false` if the state of a state machine is invalid. Called after each batch of commands on each member. Must be
    * synchronous.
    */
-  readonly invariant?: ((seen: MachineSeen<Machine, Model>) => unknown) | undefined;
+  readonly invariant?: ((seen: StateMachineSeen<Machine, Model>) => unknown) | undefined;
   /**
    * Throws or returns `false` if the result of a run is wrong. Called at the end, when all faults have ended and the members are
    * at rest. It may return a promise, which must settle without timers and I/O.
    */
   readonly atEnd?: ((end: RunEnd<Machine, Model>) => unknown) | undefined;
   /**
-   * Returns a short form of the machine's state as a string, a number or bytes. Two states must have equal digests
+   * Returns a short form of the state machine's state as a string, a number or bytes. Two states must have equal digests
    * exactly if they are equal.
    *
    * With `digest`, states are compared after every batch of commands. Without it, the bytes of snapshots are compared
-   * when one is taken or restored, and at the end. You need a digest if machines with the same state can have different
+   * when one is taken or restored, and at the end. You need a digest if state machines with the same state can have different
    * snapshots, for example because a restore changes the order of a map.
    */
-  readonly digest?: ((machine: Machine) => Digest) | undefined;
+  readonly digest?: ((stateMachine: Machine) => Digest) | undefined;
   /** Number of seeds to run: 1 to 1,000,000. Default: 20, or 1 if `seed` is set. */
   readonly runs?: number | undefined;
   /**
@@ -92,7 +92,7 @@ export interface SimulateOptions<Machine extends StateMachine, Model = undefined
   readonly profile?: FaultProfile | undefined;
   /** Duration of the faults in each run: 100 to 3,600,000 simulated milliseconds. Default: 3000, or 6000 with `previous`. */
   readonly durationMs?: number | undefined;
-  /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 without `machine`. */
+  /** Number of calls of the workload per simulated second, by all clients together: 1 to 1000. Default: 50, or 10 without `stateMachine`. */
   readonly callsPerSecond?: number | undefined;
   /**
    * Maximum number of additional runs after a violation, to find a shorter run with the same violation: 0 to 100,000.
@@ -209,7 +209,7 @@ export interface ScenarioCluster<Member = ScenarioMember, Code = never> {
 }
 
 type WithCode<Member, Code> = [Code] extends [
-  { readonly machine: infer Given extends { readonly commands: object } },
+  { readonly stateMachine: infer Given extends { readonly commands: object } },
 ]
   ? DefinitionCalls<StatesOf<Given>, CommandsOf<Given>> & Member
   : Member;
@@ -229,9 +229,9 @@ export interface SeededRandom {
 }
 
 /** The argument of `invariant`. */
-export interface MachineSeen<Machine extends StateMachine, Model = undefined> {
+export interface StateMachineSeen<Machine extends StateMachine, Model = undefined> {
   /** The state machine, which `invariant` must not change. */
-  readonly machine: Machine;
+  readonly stateMachine: Machine;
   /** Id of the member, such as `"n1"`. */
   readonly member: string;
   /** Log index of the last applied command. */
@@ -242,7 +242,7 @@ export interface MachineSeen<Machine extends StateMachine, Model = undefined> {
 /** The argument of `atEnd`. */
 export interface RunEnd<Machine extends StateMachine, Model = undefined> {
   /** State machines of the running members by id. All of them have applied `commands`. */
-  readonly machines: ReadonlyMap<string, Machine>;
+  readonly stateMachines: ReadonlyMap<string, Machine>;
   /** All committed commands in order. */
   readonly commands: readonly AppliedCommand[];
   readonly model: Model;
@@ -274,9 +274,9 @@ export interface SimulationSummary {
   readonly hash: string;
 }
 
-/** The options for any types of machine and model. */
+/** The options for any types of state machine and model. */
 export type CustomOptions = SimulateOptions<StateMachine, unknown> & {
-  /** The definition that the user has passed as `machine`. @internal */
+  /** The definition that the user has passed as `stateMachine`. @internal */
   readonly definition?: AnyDefinition | undefined;
   /** Whether the members begin with `definition.previous`. */
   readonly rollsOut?: boolean;
@@ -292,7 +292,7 @@ export interface Settings {
   readonly callsPerSecond: number;
   readonly shrinkRuns: number;
   readonly isForStore: boolean;
-  /** Whether the machine is a `jsonState` or a definition. */
+  /** Whether the state machine is a `jsonState` or a definition. */
   readonly hasStateText: boolean;
   /** Whether the runs release the next version of a definition. */
   readonly rollsOut: boolean;
@@ -301,7 +301,7 @@ export interface Settings {
 }
 
 const rules: Rules<keyof SimulateOptions<StateMachine>> = {
-  machine: anyFunction,
+  stateMachine: anyFunction,
   workload: anyFunction,
   whileLeading: anyFunction,
   model: anyFunction,
@@ -318,7 +318,7 @@ const rules: Rules<keyof SimulateOptions<StateMachine>> = {
   report: must("the name of a file", (value) => typeof value === "string" && value !== ""),
 };
 
-const { machine: _, digest: __, whileLeading: ___, ...rulesOfRuns } = rules;
+const { stateMachine: _, digest: __, whileLeading: ___, ...rulesOfRuns } = rules;
 const rulesForStore: Rules = {
   ...rulesOfRuns,
   modules: listOf("modules", moduleRule),
@@ -342,10 +342,10 @@ export function settingsOf(
   throwIfInvalid([
     ...(isForStore
       ? validateOptions("", options, rulesForStore, ["workload"])
-      : validateOptions("", options, rulesFor(definition), ["machine", "workload"])),
+      : validateOptions("", options, rulesFor(definition), ["stateMachine", "workload"])),
     ...(isReplay ? rules.seed("QUORATE_SEED", onlySeed) : []),
   ]);
-  const hasStateText = !isForStore && innerOf(checked(options.machine())) !== undefined;
+  const hasStateText = !isForStore && innerOf(checked(options.stateMachine())) !== undefined;
   // While the members change, one with old code could join after the switch, and would rightly stop.
   const rollsOut = definition?.previous !== undefined && options.profile !== "members";
   const { seed, runs = seed === undefined ? 20 : 1, members: nodes, profile = "default" } = options;
@@ -373,7 +373,7 @@ export function settingsOf(
 function rulesFor(definition: AnyDefinition | undefined): Rules {
   if (definition === undefined) return rules;
   const kept = must(
-    "the name of a command that machine and its previous both have",
+    "the name of a command that stateMachine and its previous both have",
     (name) => typeof name === "string" && isKept(definition, name),
   );
   return { ...rules, changed: listOf("names", kept) };
@@ -381,7 +381,7 @@ function rulesFor(definition: AnyDefinition | undefined): Rules {
 
 /** Returns whether these are the options for a service, and not for a state machine. */
 export function usesStore(options: object): boolean {
-  return "jobs" in options || "modules" in options || !("machine" in options);
+  return "jobs" in options || "modules" in options || !("stateMachine" in options);
 }
 
 /** Throws `RAFT_UNSUPPORTED` in Bun and Deno. @internal */
@@ -394,15 +394,15 @@ export function assertNode(name: string): void {
     );
 }
 
-function checked(machine: ExtendedMachine): StateMachine {
-  throwIfInvalid(stateMachineRule("the result of machine()", machine));
+function checked(stateMachine: ExtendedMachine): StateMachine {
+  throwIfInvalid(stateMachineRule("the result of stateMachine()", stateMachine));
   // Only `levelTables` has this method.
-  if (machine.durable?.probePool !== undefined)
+  if (stateMachine.durable?.probePool !== undefined)
     throwIfInvalid([
-      "machine() uses levelTables, but simulated time cannot wait for real files: pass memoryTables() in this test",
+      "stateMachine() uses levelTables, but simulated time cannot wait for real files: pass memoryTables() in this test",
     ]);
   // The checks look for the commands of the workload in the log.
-  if (machine.extension?.encodeCommand !== undefined)
-    throwIfInvalid(["machine() must return the state machine itself, without withClients"]);
-  return machine;
+  if (stateMachine.extension?.encodeCommand !== undefined)
+    throwIfInvalid(["stateMachine() must return the state machine itself, without withClients"]);
+  return stateMachine;
 }

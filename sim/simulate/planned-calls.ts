@@ -29,7 +29,7 @@ const MAX_BURST = 12;
 /** A chain of causes can be a circle. */
 const MAX_CAUSES = 10;
 
-const UNENDED = `the workload did not end: it or the machine waits for ${NEVER}`;
+const UNENDED = `the workload did not end: it or the state machine waits for ${NEVER}`;
 
 export class PlannedCalls<Client extends { readonly number: number }> {
   readonly #parts: PlannedCallsParts<Client>;

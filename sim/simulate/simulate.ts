@@ -54,8 +54,8 @@ const RUNS_PER_LINE = 25;
  * Tests your own state machine in a simulated cluster. It runs the real nodes of this library with your workload in
  * simulated time, with lost and delayed messages, partitions, crashes, disk failures and wrong clocks.
  *
- * Every step of a run is checked: the nodes follow the Raft algorithm, each member's machine has the same state as a new
- * machine that applies the same commands, snapshots restore this state and do not change while later commands are applied,
+ * Every step of a run is checked: the nodes follow the Raft algorithm, each member's state machine has the same state as a
+ * new one that applies the same commands, snapshots restore this state and do not change while later commands are applied,
  * and the clients' results are linearizable. Then all faults end, and the cluster must make progress and reach the same
  * state on all members.
  *
@@ -67,7 +67,7 @@ const RUNS_PER_LINE = 25;
  * ```ts
  * test("the counter is replicated", { timeout: 60_000 }, async () => {
  *   await simulate({
- *     machine: () => new Counter(),
+ *     stateMachine: () => new Counter(),
  *     workload: async ({ random, propose }) => {
  *       await propose(Uint8Array.of(random.between(1, 9)));
  *     },
@@ -92,7 +92,7 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
  *
  * ```ts
  * await simulate({
- *   machine: { name: "sum", initial: { total: 0 }, commands: { add: (state, n: number) => (state.total += n) } },
+ *   stateMachine: { name: "sum", initial: { total: 0 }, commands: { add: (state, n: number) => (state.total += n) } },
  *   workload: ({ propose, random }) => propose("add", random.between(1, 9)),
  *   invariant: ({ state }) => assert(state.total > 0),
  * });
@@ -128,7 +128,7 @@ export async function simulate<
  * ```
  */
 export async function simulate<Model = undefined>(
-  options: SimulateStoreOptions<Model> & { readonly machine?: undefined },
+  options: SimulateStoreOptions<Model> & { readonly stateMachine?: undefined },
 ): Promise<SimulationSummary>;
 /** Takes any of the three. TypeScript reports only the errors of the last overload, and this one names the wrong option for each. */
 export async function simulate<
@@ -143,7 +143,7 @@ export async function simulate<
   options:
     | SimulateOptions<Machine, Model>
     | SimulateDefinitionOptions<State, Commands, Schemas, Model, Previous>
-    | (SimulateStoreOptions<Model> & { readonly machine?: undefined }),
+    | (SimulateStoreOptions<Model> & { readonly stateMachine?: undefined }),
 ): Promise<SimulationSummary>;
 export async function simulate(options: object): Promise<SimulationSummary> {
   assertNode("simulate");
@@ -151,7 +151,7 @@ export async function simulate(options: object): Promise<SimulationSummary> {
 }
 
 function checked(options: object): [CustomOptions, Settings] {
-  // The types of the machine and the model are irrelevant from here on.
+  // The types of the state machine and the model are irrelevant from here on.
   const [given, definition] = withMachine(options);
   const settings = settingsOf(given, process.env["QUORATE_SEED"], definition);
   const { hasStateText, rollsOut } = settings;

@@ -97,5 +97,5 @@ test("a cluster of replicate is refused with the option that measures it", async
     credentials: {},
   });
 
-  await expect(connecting).rejects.toThrow(/"own".*--machine/);
+  await expect(connecting).rejects.toThrow(/"own".*--state-machine/);
 });

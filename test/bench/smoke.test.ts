@@ -179,37 +179,37 @@ test("closing the terminal leaves no temporary folder", async () => {
   expect(await readdir(folder)).toEqual([]);
 });
 
-test("--machine measures a user's definition with its storage, and names a missing export", async () => {
+test("--state-machine measures a user's definition with its storage, and names a missing export", async () => {
   const folder = await newFolder();
   const machine = `import { memoryStorage } from "${ROOT}dist/bundles/src/raft/index.js";
     export const storage = () => (console.log({ opened: true }), memoryStorage());
-    export const machine = { name: "list", initial: [], commands: { set: (all, n) => (all[n] = n), size: (all) => all.length } };`;
+    export const stateMachine = { name: "list", initial: [], commands: { set: (all, n) => (all[n] = n), size: (all) => all.length } };`;
   await writeFile(join(folder, "half.mjs"), machine);
   await writeFile(
     join(folder, "whole.mjs"),
     `${machine} export const workload = ({ propose, random }) => propose("set", random.below(3));`,
   );
 
-  const { stdout } = await bench(folder, "--clients 2 --machine whole.mjs");
+  const { stdout } = await bench(folder, "--clients 2 --state-machine whole.mjs");
 
   expect(stdout).toMatch(/calls of workload\/s, 2 callers *\| *[1-9]/);
   expect(stdout).not.toContain("failed");
-  await expect(bench(folder, "--machine half.mjs")).rejects.toMatchObject({
+  await expect(bench(folder, "--state-machine half.mjs")).rejects.toMatchObject({
     stdout: expect.stringContaining("must export"),
   });
 });
 
-test("--machine fails if a follower dies", async () => {
+test("--state-machine fails if a follower dies", async () => {
   const folder = await newFolder();
   // Only the leader runs the workload. The first follower that applies a command ends.
   const machine = `import { mkdirSync } from "node:fs";
     let leads = false;
     const isFirst = () => { try { return !mkdirSync(${JSON.stringify(join(folder, "died"))}); } catch { return false; } };
-    export const machine = { name: "dying", initial: {}, commands: { run: () => void (!leads && isFirst() && process.exit(1)) } };
+    export const stateMachine = { name: "dying", initial: {}, commands: { run: () => void (!leads && isFirst() && process.exit(1)) } };
     export const workload = ({ propose }) => ((leads = true), propose("run"));`;
   await writeFile(join(folder, "dying.mjs"), machine);
 
-  await expect(bench(folder, "--clients 2 --machine dying.mjs")).rejects.toMatchObject({
+  await expect(bench(folder, "--clients 2 --state-machine dying.mjs")).rejects.toMatchObject({
     code: 1,
     stdout: expect.stringContaining("has ended"),
   });

@@ -27,7 +27,7 @@ const simulateCounter = () =>
   simulate({
     runs: 1,
     seed: 4,
-    machine: counter,
+    stateMachine: counter,
     workload: async ({ propose }) => void (await propose(jsonCommand("add", 1))),
     atEnd: () => undefined,
   });

@@ -8,7 +8,7 @@ import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
 import { RaftClient } from "quorate/raft-clients";
-import type { Row } from "../machine.ts";
+import type { Row } from "../state-machine.ts";
 import { Cluster, freePort, LONG_TIMEOUT, until } from "./support.ts";
 
 const KILLS = Number(process.env.KILLS ?? 100);

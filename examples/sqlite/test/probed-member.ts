@@ -1,7 +1,7 @@
 /** A member of the bank that can make large rows, and tells its parent what it has done. `VERSIONS=1` makes it an older program. */
 
 import { bank } from "../bank.ts";
-import { SqliteMachine } from "../machine.ts";
+import { SqliteStateMachine } from "../state-machine.ts";
 import { startMember } from "../member.ts";
 
 const fill = `WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < :rows)
@@ -15,8 +15,8 @@ const [first, ...later] = bank;
 const versions = [{ ...first, transactions: { ...first.transactions, fill: [fill], overflow } }, ...later];
 
 let [applied, peak] = [0, 0];
-const { apply } = SqliteMachine.prototype;
-SqliteMachine.prototype.apply = function (commands) {
+const { apply } = SqliteStateMachine.prototype;
+SqliteStateMachine.prototype.apply = function (commands) {
   applied += commands.length;
   return apply.call(this, commands);
 };

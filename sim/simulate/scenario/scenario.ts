@@ -50,7 +50,7 @@ import { stateText } from "../state-machine/definition-checks.ts";
 import type { CustomWorkload } from "../state-machine/workload.ts";
 import { ScriptedCluster } from "./cluster.ts";
 
-/** The options of `scenario` for all kinds of machines. */
+/** The options of `scenario` for all kinds of state machines. */
 export interface ScenarioOptions {
   /** Number of members: 1 to 7. Default 3. */
   readonly members?: number | undefined;
@@ -68,7 +68,7 @@ export interface ScenarioOptions {
   readonly tuning?: RaftTuning | undefined;
 }
 
-/** The part of a scenario that depends on the kind of machine. */
+/** The part of a scenario that depends on the kind of state machine. */
 interface Subject extends Application {
   /** Has the error of the user's function that has found the violation, and the state that it has seen. */
   readonly finder: { readonly cause: unknown; readonly failedState: string | undefined };
@@ -91,7 +91,7 @@ const AGREEMENT_WITHIN_US = 30_000_000;
  * `propose` and `read` go to one member. Only a leader takes commands, and none is sent twice. A read waits up to 5 seconds for a leader.
  *
  * ```ts
- * await scenario({ machine: () => new Counter() }, async (cluster) => {
+ * await scenario({ stateMachine: () => new Counter() }, async (cluster) => {
  *   const old = await cluster.leader();
  *   await old.propose(Uint8Array.of(7));
  *   await cluster.crash(old);
@@ -104,18 +104,18 @@ const AGREEMENT_WITHIN_US = 30_000_000;
  */
 export async function scenario<Machine extends StateMachine>(
   options: ScenarioOptions &
-    Pick<SimulateOptions<Machine>, "machine" | "invariant" | "digest" | "whileLeading">,
+    Pick<SimulateOptions<Machine>, "stateMachine" | "invariant" | "digest" | "whileLeading">,
   script: (
     cluster: ScenarioCluster<
       ScenarioMember & Pick<SimulatedClient<Machine>, "propose" | "read">,
-      { readonly machine: () => StateMachine }
+      { readonly stateMachine: () => StateMachine }
     >,
   ) => unknown,
 ): Promise<void>;
 /** Runs a script with the store and your modules. `cluster.db` finds the leader, and the `db` of a member reaches only that member. */
 export async function scenario(
   options: ScenarioOptions &
-    Pick<SimulateStoreOptions, "modules" | "invariant"> & { readonly machine?: undefined },
+    Pick<SimulateStoreOptions, "modules" | "invariant"> & { readonly stateMachine?: undefined },
   script: (
     cluster: ScenarioCluster<
       ScenarioMember & { readonly db: Client },
@@ -129,13 +129,13 @@ export async function scenario<State extends object, Commands, Schemas, Previous
   options: ScenarioOptions &
     Pick<
       SimulateDefinitionOptions<State, Commands, Schemas, undefined, Previous>,
-      "machine" | "invariant"
+      "stateMachine" | "invariant"
     >,
   script: (
     cluster: ScenarioCluster<
       ScenarioMember &
         NoInfer<DefinitionCalls<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>,
-      { readonly machine: object }
+      { readonly stateMachine: object }
     >,
   ) => unknown,
 ): Promise<void>;
@@ -143,7 +143,10 @@ export async function scenario(options: ScenarioOptions, script: Script): Promis
   assertNode("scenario");
   throwIfInvalid(anyFunction("the script", script));
   const { snapshot = SNAPSHOT, tuning, spares = 0, ...rest } = { ...options };
-  checkNames(options, `${COMMON} ${usesStore(rest) ? "modules" : "machine digest whileLeading"}`);
+  checkNames(
+    options,
+    `${COMMON} ${usesStore(rest) ? "modules" : "stateMachine digest whileLeading"}`,
+  );
   throwIfInvalid(integer(0, 7)("spares", spares));
   const [own, settings] = checked({ ...rest, durationMs: rest.durationMs ?? 120_000 });
   const { nodes = 3, firstSeed: seed } = settings;
@@ -204,7 +207,11 @@ async function run(
   const phases = async (): Promise<readonly number[]> => {
     await scheduler.run(AGREEMENT_WITHIN_US, () => safety.ghost.golden.lastIndex > 0);
     if (safety.ghost.golden.lastIndex === 0 && simulation.processes.some(({ node }) => !node))
-      safety.report("stuck", `a member cannot start: its machine waits for ${NEVER}`, undefined);
+      safety.report(
+        "stuck",
+        `a member cannot start: its state machine waits for ${NEVER}`,
+        undefined,
+      );
     await settle(simulation);
     scheduler.after(0, KIND.operation, undefined, () => void play());
     if (!(await scheduler.run(scheduler.nowUs + 1000 * durationMs, () => isOver))) {
@@ -274,7 +281,7 @@ function machineSubject(options: CustomOptions): Subject {
   let newest: AnyDefinition | undefined = options.definition;
   const application = new CustomApplication(options);
   const codes = new Map<number, () => StateMachine>();
-  const known = new Set([options.machine]);
+  const known = new Set([options.stateMachine]);
   let workload: CustomWorkload;
   return {
     finder: application,
@@ -282,16 +289,16 @@ function machineSubject(options: CustomOptions): Subject {
     checks: (ghost) => application.checks(ghost),
     workload: (world) => (workload = application.workload(world)),
     install(slot, code) {
-      checkNames(code, "machine", ["machine"]);
-      const [{ machine, definition: next }] = checked(code);
+      checkNames(code, "stateMachine", ["stateMachine"]);
+      const [{ stateMachine, definition: next }] = checked(code);
       if (typeof next !== typeof newest)
         throwIfInvalid([
-          `machine must be a ${newest ? "definition" : "function"}, as at the start`,
+          `stateMachine must be a ${newest ? "definition" : "function"}, as at the start`,
         ]);
-      codes.set(slot, machine);
-      if (next === undefined && !known.has(machine))
-        application.machineChecks?.compareWith(machine);
-      known.add(machine);
+      codes.set(slot, stateMachine);
+      if (next === undefined && !known.has(stateMachine))
+        application.machineChecks?.compareWith(stateMachine);
+      known.add(stateMachine);
       if (next === undefined || (next.version ?? 1) <= (newest?.version ?? 1)) return;
       // The log may begin with a version that the new code has dropped.
       const all = (newest = { ...next, previous: newest });

@@ -16,7 +16,7 @@ import type { SeededRandom, SimulateOptions } from "../options.ts";
  */
 export interface SimulateStoreOptions<Model = undefined> extends Omit<
   SimulateOptions<StateMachine, Model>,
-  "machine" | "workload" | "invariant" | "atEnd" | "digest"
+  "stateMachine" | "workload" | "invariant" | "atEnd" | "digest"
 > {
   /** The modules that the members run. */
   readonly modules?: readonly Module[] | undefined;

@@ -62,7 +62,7 @@ export class CustomApplication implements Application<CustomOperation> {
 
   member(
     place: MemberPlace,
-    create: () => ExtendedMachine = this.#options.machine,
+    create: () => ExtendedMachine = this.#options.stateMachine,
   ): ApplicationMember {
     const { slot } = place;
     const { definition, rollsOut, whileLeading } = this.#options;
@@ -92,12 +92,12 @@ export class CustomApplication implements Application<CustomOperation> {
   }
 
   workload(world: WorkloadWorld<CustomOperation>): CustomWorkload {
-    const { definition, workload, whileLeading, machine } = this.#options;
+    const { definition, workload, whileLeading, stateMachine } = this.#options;
     return new CustomWorkload({
       world,
       workload: definition ? definitionWorkload(definition, workload) : workload,
       leaderWrites:
-        (whileLeading ?? (machine() as ExtendedMachine).extension?.supervised) !== undefined,
+        (whileLeading ?? (stateMachine() as ExtendedMachine).extension?.supervised) !== undefined,
       model: this.#model,
       exchange: this.#exchange,
       onThrow: (error, client) =>
@@ -164,7 +164,7 @@ export class CustomApplication implements Application<CustomOperation> {
     const inner = innerOf(machine);
     if (inner !== undefined) this.definitionChecks.onApplied(inner);
     let finder: Finder = "invariant";
-    const seen = { machine, member, index, model: this.#model };
+    const seen = { stateMachine: machine, member, index, model: this.#model };
     // Only an invariant that uses the copy pays for it.
     const get = (): unknown => copyOf("state", inner?.state.value);
     if (inner !== undefined) Object.defineProperty(seen, "state", { get, enumerable: true });
@@ -190,7 +190,7 @@ export class CustomApplication implements Application<CustomOperation> {
     const commands = commandsOf(ghost).filter(
       ({ payload }) => !hasDecisions || payload[0] !== MARK.decision.charCodeAt(0),
     );
-    const end = { machines, commands, model: this.#model };
+    const end = { stateMachines: machines, commands, model: this.#model };
     const problem = await problemAtEnd(() => this.#options.atEnd?.(end));
     if (problem === undefined) return;
     this.cause ??= problem.cause;

@@ -20,7 +20,7 @@ interface Release {
   readonly rollsOut?: boolean | undefined;
 }
 
-/** Returns the machine inside a `jsonState`, or `undefined` for another state machine. */
+/** Returns the state machine inside a `jsonState`, or `undefined` for another state machine. */
 export function innerOf(outer: ExtendedMachine): Machine | undefined {
   return outer.extension?.supervised && (outer as { machine?: Machine }).machine;
 }
@@ -46,7 +46,7 @@ export class DefinitionChecks {
     this.#report = report;
   }
 
-  /** Wraps the calls of a machine, and the functions in its own copies of its definitions. */
+  /** Wraps the calls of a state machine, and the functions in its own copies of its definitions. */
   watch(machine: Machine): void {
     const [query, parse] = [machine.query.bind(machine), machine.parse.bind(machine)];
     machine.query = (asked) => {

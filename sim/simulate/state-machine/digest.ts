@@ -1,5 +1,5 @@
 /**
- * Digests: a short form of a machine's state, computed by the user's `digest` function. Two states are equal if their
+ * Digests: a short form of a state machine's state, computed by the user's `digest` function. Two states are equal if their
  * digests are.
  */
 
@@ -10,7 +10,7 @@ import type { Digest } from "../options.ts";
 /** Computes the digest of the current state. Throws a `TypeError` if `digest` returns a value of another type. */
 export function digestOf(digest: (machine: StateMachine) => Digest, machine: StateMachine): Digest {
   const found: unknown = digest(machine);
-  // The machine may reuse the same buffer for the next digest.
+  // The state machine may reuse the same buffer for the next digest.
   if (found instanceof Uint8Array) return new Uint8Array(found);
   if (typeof found === "string" || typeof found === "number" || typeof found === "bigint") {
     return found;

@@ -1,9 +1,9 @@
 /**
- * Checks of any state machine, by comparison with a new machine that applies the golden log. `same-state`: each member returns
- * the same results and has the same state. `faithful-snapshots`: a machine that is restored from a snapshot has the same state. `correct-results` and
+ * Checks of any state machine, by comparison with a new one that applies the golden log. `same-state`: each member returns
+ * the same results and has the same state. `faithful-snapshots`: a state machine that is restored from a snapshot has the same state. `correct-results` and
  * `fresh-reads`: each client gets the result that belongs to its index.
  *
- * The machines may be asynchronous, so the checks are queued and run in order.
+ * The state machines may be asynchronous, so the checks are queued and run in order.
  */
 
 import type { AppliedBatch } from "../../simulator/safety/application-checks.ts";
@@ -40,12 +40,12 @@ export class MachineChecks {
   constructor(ghost: Ghost, options: CustomOptions) {
     this.#ghost = ghost;
     this.#options = options;
-    this.#replays = new Replays(ghost.golden, options.machine);
+    this.#replays = new Replays(ghost.golden, options.stateMachine);
   }
 
   /** From now on, the members are compared with this code. It must be able to apply the whole log. */
   compareWith(machine: () => StateMachine): void {
-    this.#options = { ...this.#options, machine };
+    this.#options = { ...this.#options, stateMachine: machine };
     this.#replays = new Replays(this.#ghost.golden, machine);
   }
 
@@ -56,7 +56,7 @@ export class MachineChecks {
       for (const [at, { index }] of commands.entries()) {
         const expected = await this.#replays.resultAt(index);
         if (isDeepStrictEqual(copies[at], expected)) continue;
-        return `returned ${valueText(copies[at])} for command ${index}, but a new machine that applied the same commands returned ${valueText(expected)}${isObject(expected) ? `: ${pathDifference("result", copies[at], expected)}` : ""}${await this.#causeAt(index)}`;
+        return `returned ${valueText(copies[at])} for command ${index}, but a new state machine that applied the same commands returned ${valueText(expected)}${isObject(expected) ? `: ${pathDifference("result", copies[at], expected)}` : ""}${await this.#causeAt(index)}`;
       }
       const { index } = commands.at(-1) ?? { index: 0 };
       const { digest } = this.#options;
@@ -64,7 +64,7 @@ export class MachineChecks {
       const expected = digestOf(digest, await this.#replays.at(index));
       return isDeepStrictEqual(observed, expected)
         ? undefined
-        : `has another state after command ${index} than a new machine that applied the same commands: ${this.#contrast(observed, expected)}`;
+        : `has another state after command ${index} than a new state machine that applied the same commands: ${this.#contrast(observed, expected)}`;
     });
   }
 
@@ -103,12 +103,12 @@ export class MachineChecks {
         // An asynchronous query may read a newer state, so its answer cannot be compared.
         if (isRead && expected instanceof Promise) return void (await expected);
         if (isDeepStrictEqual(value, kept(expected))) return undefined;
-        return `received ${valueText(value)} at index ${index} for its ${call}, but a new machine that applied the same commands returned ${valueText(expected)}${isRead ? "" : await this.#causeAt(index)}`;
+        return `received ${valueText(value)} at index ${index} for its ${call}, but a new state machine that applied the same commands returned ${valueText(expected)}${isRead ? "" : await this.#causeAt(index)}`;
       },
     );
   }
 
-  /** Compares the final state of a member at rest with that of a new machine. */
+  /** Compares the final state of a member at rest with that of a new state machine. */
   onEnd(slot: number, machine: StateMachine): void {
     const { digest } = this.#options;
     const index = this.#ghost.golden.lastIndex;
@@ -117,12 +117,12 @@ export class MachineChecks {
       if (digest === undefined) {
         const [found, expected] = [await bytesOf(machine), await bytesOf(fresh)];
         if (found.equals(expected)) return undefined;
-        return `has a different snapshot at the end than a new machine that applied the same commands: ${differenceText(found, expected)} (${BYTES_HINT})`;
+        return `has a different snapshot at the end than a new state machine that applied the same commands: ${differenceText(found, expected)} (${BYTES_HINT})`;
       }
       const [found, expected] = [digestOf(digest, machine), digestOf(digest, fresh)];
       return isDeepStrictEqual(found, expected)
         ? undefined
-        : `has another state at the end than a new machine that applied the same commands: ${this.#contrast(found, expected)}`;
+        : `has another state at the end than a new state machine that applied the same commands: ${this.#contrast(found, expected)}`;
     });
   }
 
@@ -155,15 +155,15 @@ export class MachineChecks {
       const [found, wanted] = [digestOf(digest, restored), digestOf(digest, expected)];
       return isDeepStrictEqual(found, wanted)
         ? undefined
-        : ` that restores another state than that of a new machine that applied the same commands: ${this.#contrast(found, wanted)}`;
+        : ` that restores another state than that of a new state machine that applied the same commands: ${this.#contrast(found, wanted)}`;
     }
     const ofFresh = await bytesOf(expected);
     if (!ofFresh.equals(bytes)) {
-      return ` that differs from the one of a new machine that applied the same commands: ${differenceText(bytes, ofFresh)} (${BYTES_HINT})`;
+      return ` that differs from the one of a new state machine that applied the same commands: ${differenceText(bytes, ofFresh)} (${BYTES_HINT})`;
     }
     const again = await bytesOf(restored);
     if (again.equals(bytes)) return undefined;
-    return `, but a machine restored from it has a different snapshot: ${differenceText(again, bytes)} (${BYTES_HINT})`;
+    return `, but a state machine restored from it has a different snapshot: ${differenceText(again, bytes)} (${BYTES_HINT})`;
   }
 
   /** Reaches `index` like a member that restarts from the snapshot before. The faults of a run can prevent real restarts of this kind. */
@@ -171,7 +171,7 @@ export class MachineChecks {
     const [from, bytes] = [...this.#verified].findLast(([at]) => at < index) ?? [0];
     if (bytes === undefined) return undefined;
     const machine = await this.#restored(bytes);
-    const text = `, but a machine that restarts from the snapshot at ${from}`;
+    const text = `, but a state machine that restarts from the snapshot at ${from}`;
     for (let at = from + 1; at <= index; at += 1) {
       const entry = this.#ghost.golden.at(at)?.entry;
       if (entry?.kind !== "command") continue;
@@ -190,7 +190,7 @@ export class MachineChecks {
     return problem && `${text} gets one${problem}`;
   }
 
-  /** Takes another snapshot of the restored machine, with commands after each step. They must not change it. */
+  /** Takes another snapshot of the restored state machine, with commands after each step. They must not change it. */
   async #problemUnderLoad(restored: StateMachine, index: LogIndex): Promise<string | undefined> {
     const { digest } = this.#options;
     const { golden } = this.#ghost;
@@ -220,7 +220,7 @@ export class MachineChecks {
   }
 
   async #restored(bytes: Buffer): Promise<StateMachine> {
-    const machine = this.#options.machine();
+    const machine = this.#options.stateMachine();
     await machine.restore(streamOf(bytes));
     return machine;
   }
@@ -234,7 +234,7 @@ export class MachineChecks {
     const report = (text: string): void =>
       this.#ghost.report(property, `${who.id} ${text}`, who.slot);
     const run = (): Promise<string | undefined> => {
-      this.#reportStuck = () => report(`cannot be checked: its machine waits for ${NEVER}`);
+      this.#reportStuck = () => report(`cannot be checked: its state machine waits for ${NEVER}`);
       return check();
     };
     this.#queue = this.#queue.then(run).then(

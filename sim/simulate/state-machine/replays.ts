@@ -1,5 +1,5 @@
 /**
- * The expected states: new machines that apply the golden log from the beginning, one command at a time, and are never
+ * The expected states: new state machines that apply the golden log from the beginning, one command at a time, and are never
  * restored. There are several, each at a different index, because nodes lag behind each other.
  */
 
@@ -10,7 +10,7 @@ import type { GoldenLog } from "../../simulator/safety/ghost.ts";
 import { kept, valueText } from "../operation.ts";
 
 /**
- * Maximum number of machines. Above it, the least recently used one is dropped, and an old index may need a replay from
+ * Maximum number of state machines. Above it, the least recently used one is dropped, and an old index may need a replay from
  * the beginning.
  */
 const MAX_MACHINES = 8;
@@ -37,8 +37,8 @@ export class Replays {
   }
 
   /**
-   * Returns a machine that has applied all commands up to `index`, which must be committed. The caller must not change
-   * it. Rejects if the machine throws an error.
+   * Returns a state machine that has applied all commands up to `index`, which must be committed. The caller must not change
+   * it. Rejects if the state machine throws an error.
    */
   async at(index: LogIndex): Promise<StateMachine> {
     const replay = this.#nearest(index);
@@ -92,7 +92,7 @@ export class Replays {
     } else if (!isDeepStrictEqual(this.#results.get(index), result)) {
       const texts = [this.#results.get(index), result].map(valueText).join(" and ");
       throw new Error(
-        `two new machines returned different results for the same commands at index ${index}: ${texts}`,
+        `two new state machines returned different results for the same commands at index ${index}: ${texts}`,
       );
     }
   }

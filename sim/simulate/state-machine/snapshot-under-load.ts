@@ -23,7 +23,7 @@ const MAX_MICROTASKS = 100;
 
 export interface Load {
   readonly golden: GoldenLog;
-  /** Log index of the machine's state. */
+  /** Log index of the state machine's state. */
   readonly index: LogIndex;
   /** Number of steps after which commands are applied. It limits a snapshot that grows with each command. */
   readonly steps: number;
@@ -31,7 +31,7 @@ export interface Load {
 
 /**
  * Returns the bytes of a snapshot. At least one command is applied after each step, or only after some steps if the
- * commands are very large. The machine cannot be used afterwards, because its state matches no log.
+ * commands are very large. The state machine cannot be used afterwards, because its state matches no log.
  */
 export async function snapshotUnderLoad(machine: StateMachine, load: Load): Promise<Buffer> {
   const batches = batchesFor(load);
@@ -42,7 +42,7 @@ export async function snapshotUnderLoad(machine: StateMachine, load: Load): Prom
     try {
       await machine.apply(commands);
     } catch {
-      // The machine may rely on a workload that never repeats a command.
+      // The state machine may rely on a workload that never repeats a command.
     }
     state.isApplying = false;
   };

@@ -1,5 +1,5 @@
 /**
- * The part of a simulation that depends on the replicated state machine: the machine itself, its clients and its
+ * The part of a simulation that depends on the replicated state machine: its code, its clients and its
  * checks. `store/application.ts` implements it for the key-value store, `raft/application.ts` for a trivial state machine, and
  * `simulate/state-machine/application.ts` for a user's one. The rest of the simulator is independent of them.
  */

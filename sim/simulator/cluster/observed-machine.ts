@@ -17,7 +17,7 @@ export function observed<Result, Query, Answer>(
   machine: ExtendedMachine<Result, Query, Answer>,
   observer: MachineObserver,
 ): ExtendedMachine<Result, Query, Answer> {
-  /** Reports the restored state of a durable machine when the node names its index. */
+  /** Reports the restored state of a durable state machine when the node names its index. */
   let onFlush: ((index: number) => void) | undefined;
   const { durable } = machine;
   return {

@@ -412,7 +412,7 @@ export class SimProcess {
     });
   }
 
-  /** Returns a function that delays each call of the state machine, or `undefined` if the machine is not slow. */
+  /** Returns a function that delays each call of the state machine, or `undefined` if it is not slow. */
   #applying(actor: Actor): ((run: () => void) => void) | undefined {
     const { scheduler } = this.#parts;
     const { applyUs } = this;

@@ -38,7 +38,7 @@ export function slowed<Result, Query, Answer>(
 }
 
 /**
- * Makes each step of a snapshot wait until the machine has applied more commands, as on a real node with a large
+ * Makes each step of a snapshot wait until the state machine has applied more commands, as on a real node with a large
  * state. A node writes a small state at once, which would hide a snapshot that later commands change.
  */
 export function withSlowSnapshots<Result, Query, Answer>(

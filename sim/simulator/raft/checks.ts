@@ -14,7 +14,7 @@ import type { Records } from "./machine.ts";
 import { withoutSessions } from "./metadata-machine.ts";
 import type { DirectCall } from "./workload.ts";
 
-/** The state of the machine after a committed entry. */
+/** The state of the state machine after a committed entry. */
 interface State {
   readonly records: Records;
   /** Index of the last command. */

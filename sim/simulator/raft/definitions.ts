@@ -525,7 +525,7 @@ function breaksAtMs({ seed, programSeed = seed }: Schedule): number {
   return programSeed % 2 === 0 ? MENDED_AT_MS / 2 : 0;
 }
 
-/** Makes the machine's own work take time, so that other events come between its slices. */
+/** Makes the state machine's own work take time, so that other events come between its slices. */
 export function slowDown(machine: Supervised): void {
   const start = machine.start.bind(machine);
   let workedMs = 0;

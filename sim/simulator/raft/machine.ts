@@ -19,7 +19,7 @@ const LARGE_COMMANDS = 8;
 
 const CHECKSUM = "checksum";
 
-/** The contents of the machine's table. */
+/** The contents of the state machine's table. */
 export type Records = ReadonlyMap<string, Uint8Array>;
 
 const bytesCodec: ValueCodec<Uint8Array> = {
@@ -32,7 +32,7 @@ export interface ChecksumMachine extends ExtendedMachine<number, undefined, numb
   contents(): Promise<Records>;
 }
 
-/** Returns a machine whose results and answers are the current checksum. */
+/** Returns a state machine whose results and answers are the current checksum. */
 export function checksumMachine(tables: Tables): ChecksumMachine {
   const table = tables.table("state", bytesCodec);
   return {

@@ -101,7 +101,7 @@ export const LIGHT_DRILLS = [
   "hanging-disk",
   "hanging-majority",
   "lost-appends",
-  "stuck-machine",
+  "stuck-state-machine",
   "longer-timeouts",
   "silent-address",
   "killed-reader",

@@ -21,7 +21,7 @@ export type {
 export { withClients } from "../server/with-clients.ts";
 export type { ClientHost } from "../server/server.ts";
 export type {
-  MachineWithClients,
+  StateMachineWithClients,
   ServerOptions,
   WithClientsOptions,
 } from "../server/with-clients.ts";

@@ -2,7 +2,7 @@
  * Conformance suites for implementations of `StateMachine` and `DurableState`.
  *
  * ```ts
- * const cases = stateMachineConformance({ create: () => new MyMachine(), commands, queries });
+ * const cases = stateMachineConformance({ create: () => new MyStateMachine(), commands, queries });
  * for (const { name, run } of cases) test(name, run);
  * ```
  */
@@ -17,7 +17,7 @@ import { Tested } from "./tested-machine.ts";
 
 /** The state machine under test, with commands and queries for it. */
 export interface StateMachineFixture<Result, Query, Answer> {
-  /** Returns a new, empty machine. The test case opens and closes a `durable` one, which needs a place of its own. */
+  /** Returns a new, empty state machine. The test case opens and closes a `durable` one, which needs a place of its own. */
   create(): StateMachine<Result, Query, Answer>;
   /**
    * Returns the payloads of a sequence of commands. The same seed must give the same payloads. Return at least 20, and include every kind
@@ -30,14 +30,14 @@ export interface StateMachineFixture<Result, Query, Answer> {
 
 /** An empty location on disk, such as a folder, in which a state machine under test keeps its state. */
 export interface StatePlace<Result, Query, Answer> {
-  /** Returns a new state machine that keeps its state in this location. The test case opens and closes the machine. */
+  /** Returns a new state machine that keeps its state in this location. The test case opens and closes the state machine. */
   create(): StateMachine<Result, Query, Answer>;
-  /** Removes the data. It is called after all machines are closed. */
+  /** Removes the data. It is called after all state machines are closed. */
   dispose(): Promise<void>;
 }
 
 /**
- * The fixture for a state machine that keeps its state on disk. The inherited `create` returns a reference machine, which can be in memory.
+ * The fixture for a state machine that keeps its state on disk. The inherited `create` returns a reference state machine, which can be in memory.
  */
 export interface DurableStateFixture<Result, Query, Answer> extends StateMachineFixture<
   Result,
@@ -124,7 +124,7 @@ const TESTS: Tests<History> = {
     // SQL's `current_timestamp` has whole seconds.
     wait(history.seed === 0 ? 1000 : 1);
     history.assertSameResults(await applyEach(second, history.commands), results, "later results");
-    await history.assertSameState(second, first, "state of a machine that has run later");
+    await history.assertSameState(second, first, "state of a state machine that has run later");
   },
 
   async "the same commands give the same results and state, whatever the size of the batches"(
@@ -147,7 +147,9 @@ const TESTS: Tests<History> = {
     }
   },
 
-  async "queries see the commands of their own machine, but not those of another one"(history) {
+  async "queries see the commands of their own state machine, but not those of another one"(
+    history,
+  ) {
     const empty = await history.answersOf(await history.create());
     const machine = await history.create();
     let isSeen = false;
@@ -155,9 +157,9 @@ const TESTS: Tests<History> = {
       await machine.apply([command]);
       isSeen ||= !isDeepStrictEqual(await history.answersOf(machine), empty);
     }
-    assert.ok(isSeen, "all answers are the same as those of an empty machine");
+    assert.ok(isSeen, "all answers are the same as those of an empty state machine");
     const after = await history.answersOf(await history.create());
-    assert.deepStrictEqual(after, empty, "a new machine must be empty");
+    assert.deepStrictEqual(after, empty, "a new state machine must be empty");
   },
 
   async "apply neither changes payloads nor keeps references to them"(history) {
@@ -244,7 +246,9 @@ const TESTS: Tests<History> = {
     await history.assertSameState(machine, source, "restored while a snapshot was taken");
   },
 
-  async "after a restore, commands have the same results as on the original machine"(history) {
+  async "after a restore, commands have the same results as on the original state machine"(
+    history,
+  ) {
     for (const share of [0.25, 0.5, 0.75]) {
       const at = Math.floor(history.commands.length * share);
       const original = await history.machineAt(at);
@@ -258,7 +262,7 @@ const TESTS: Tests<History> = {
     }
   },
 
-  async "the snapshot of an empty machine can be restored"(history) {
+  async "the snapshot of an empty state machine can be restored"(history) {
     const target = await history.machineAt();
     await target.restore(await (await history.create()).snapshot());
     await history.assertSameState(target, await history.create(), "the empty state");
@@ -276,7 +280,7 @@ const TESTS: Tests<History> = {
   },
 };
 
-/** A history of commands, with helpers that create and compare machines. */
+/** A history of commands, with helpers that create and compare state machines. */
 class History {
   readonly commands: readonly AppliedCommand[];
   /** Half the number of commands. */
@@ -312,7 +316,7 @@ class History {
     for (const machine of this.#created.splice(0)) await machine.close();
   }
 
-  /** Returns a new machine that has applied the first `count` commands, one per batch. By default it has applied all. */
+  /** Returns a new state machine that has applied the first `count` commands, one per batch. By default it has applied all. */
   async machineAt(count: number = this.commands.length): Promise<Tested> {
     const machine = await this.create();
     await applyEach(machine, this.commands.slice(0, count));
@@ -331,7 +335,7 @@ class History {
     assert.deepStrictEqual(structuredClone(actual), structuredClone(expected), text);
   }
 
-  /** Asserts that two machines have the same state: compares their answers and records, and the answers of machines restored from their snapshots. */
+  /** Asserts that two state machines have the same state: compares their answers and records, and the answers of state machines restored from their snapshots. */
   async assertSameState(actual: Tested, expected: Tested, label: string): Promise<void> {
     const text = `seed ${this.seed}: ${label}`;
     assert.deepStrictEqual(await this.answersOf(actual), await this.answersOf(expected), text);
@@ -349,7 +353,7 @@ class History {
   }
 }
 
-/** Waits, so that a machine that reads the clock of the system gets another time. */
+/** Waits, so that a state machine that reads the clock of the system gets another time. */
 function wait(durationMs: number): void {
   // A loop that watches the clock would never end under the fake timers of a test runner.
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, durationMs);
@@ -399,7 +403,7 @@ const DURABLE_TESTS: Tests<Subject> = {
     await subject.assertStateAt(machine, 0, "a new state");
   },
 
-  async "a restarted machine has the flushed state and its index, and continues from there"(
+  async "a restarted state machine has the flushed state and its index, and continues from there"(
     subject,
   ) {
     const { history } = subject;
@@ -558,14 +562,14 @@ class Subject {
     this.#place = place;
   }
 
-  /** Closes the current machine and opens another one. */
+  /** Closes the current state machine and opens another one. */
   async open(
     storeId: string = STORE_ID,
     wrap: Wrap = (machine) => machine,
   ): Promise<{ readonly machine: Tested; readonly index: number }> {
     await this.close();
     const created = this.#place.create();
-    assert.ok(created.durable, "the machine must have the property `durable`");
+    assert.ok(created.durable, "the state machine must have the property `durable`");
     const machine = new Tested(wrap(created));
     const index = await machine.open(storeId);
     this.#machine = machine;

@@ -172,13 +172,13 @@ export interface LedMembers {
   readonly handOver: (to: readonly LedMember[]) => string | undefined;
 }
 
-/** A machine that runs a user's code on every member, like that of a definition. The node watches it more closely than others. */
+/** A state machine that runs a user's code on every member, like that of a definition. The node watches it more closely than others. */
 export interface Supervised {
   /** Log index of the last entry that may have changed the state. */
   readonly changedAt: LogIndex;
   /** Names a value that a snapshot would change, while the state has one. `snapshot` then throws `Unserializable`. */
   readonly unserializable: string | undefined;
-  /** Called once, before all other methods of the machine. */
+  /** Called once, before all other methods of the state machine. */
   start(host: MachineHost): void;
   onTurn(now: number): void;
   /** Says why the state may be wrong, after an exception. The node then answers no call from it, and takes no snapshot. */
@@ -187,7 +187,7 @@ export interface Supervised {
   readonly wayOut: string;
   /** Whether the node should replace the wrong state with that of its leader. */
   readonly wantsRepair: boolean;
-  /** Whether the machine waits for an operator. `Announcer.waitingFor` says why. */
+  /** Whether the state machine waits for an operator. `Announcer.waitingFor` says why. */
   readonly needsOperator: boolean;
   /** Returns whether the leader of this term must append no commands until its next decision. */
   holdsCommands(term: Term): boolean;
@@ -205,7 +205,7 @@ export interface Supervised {
   whileLeading: LeaderTask;
 }
 
-/** The node of a `Supervised` machine. */
+/** The node of a `Supervised` state machine. */
 export interface MachineHost {
   readonly id: NodeId;
   readonly load?: MachineLoad;
@@ -224,7 +224,7 @@ export interface MachineHost {
   keepLog(): Promise<string | undefined>;
 }
 
-/** The work of a machine on a large state. The machine writes these fields, and the node reads them in each turn. */
+/** The work of a state machine on a large state. The state machine writes these fields, and the node reads them in each turn. */
 export interface MachineLoad {
   /** Time in milliseconds for which a member with this state may block its event loop. The others wait that much longer for it. */
   graceMs: number;
@@ -232,6 +232,6 @@ export interface MachineLoad {
   isHolding: boolean;
   /** Number of values in the state, when they were last counted. */
   values?: number;
-  /** Set by the node. The machine then abandons the work. */
+  /** Set by the node. The state machine then abandons the work. */
   isStopped: boolean;
 }

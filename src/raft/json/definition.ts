@@ -69,7 +69,7 @@ export interface Definition<State extends object, Commands, Previous = never> {
     | undefined;
   /**
    * Raise it by one if you add a field, or add, remove or change a command. One log entry activates it, as soon as all members have it.
-   * A new cluster begins with it, or with `maxVersion`. Default 1. The model is the machine version of RabbitMQ's ra.
+   * A new cluster begins with it, or with `maxVersion`. Default 1. The model is the versioning of state machines in RabbitMQ's ra.
    */
   readonly version?: number | undefined;
   /**

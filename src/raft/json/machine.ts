@@ -5,7 +5,7 @@
  * edit would change the past.
  *
  * **The log confirms exceptions.** To stop at an exception would let one odd command stop the cluster. To go on is wrong if a caller may have
- * heard that the command succeeded. So the machine goes on, but is *in doubt*: its node hides the state until an entry confirms the same
+ * heard that the command succeeded. So the state machine goes on, but is *in doubt*: its node hides the state until an entry confirms the same
  * exceptions.
  */
 
@@ -131,7 +131,7 @@ export class Machine {
     return this.versions.get(this.version) as Version;
   }
 
-  /** Set while the machine is in doubt. */
+  /** Set while the state machine is in doubt. */
   get cause(): Readonly<Cause> | undefined {
     return this.header.exceptions[0] === 0 ? undefined : this.#cause;
   }
@@ -209,7 +209,7 @@ export class Machine {
   }
 
   records(): AsyncIterable<readonly StateRecord[]> {
-    return this.state.records([["machine/version", `${this.version}`]]);
+    return this.state.records([["state-machine/version", `${this.version}`]]);
   }
 
   snapshot(): AsyncIterable<Uint8Array> {

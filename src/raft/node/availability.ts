@@ -123,7 +123,7 @@ export class Availability {
     const { state } = this.#node;
     const { leadership } = state;
     if (leadership === undefined || this.#ownProblem === undefined) return;
-    // The machine knows best who has applied the command. A transfer to another member would block its decision.
+    // The state machine knows best who has applied the command. A transfer to another member would block its decision.
     if (this.#ownProblem === this.#node.supervisor?.suspension) return;
     if (leadership.transfer !== undefined || state.commitIndex < leadership.firstIndex) return;
     const target = successorOf(state, leadership)?.id;

@@ -3,7 +3,7 @@
  * entries next to its state.
  *
  * They cannot become entries of the new cluster: its indexes are much higher, and commands refer to each other by index, as with sessions
- * and leases. So they stay in its first snapshot, and whichever machine restores that snapshot applies them with their old indexes.
+ * and leases. So they stay in its first snapshot, and whichever state machine restores that snapshot applies them with their old indexes.
  */
 
 import { continueCrc } from "../codec/bytes.ts";
@@ -109,17 +109,17 @@ export async function keepLog(
 }
 
 /**
- * Restores the state of a backup, and applies the log entries in it. If it has any, `machine` must be empty, and a durable one must be
- * open. If you use `withClients`, pass the `stateMachine` that it returns. Rejects with an error of the chunks or of the machine.
+ * Restores the state of a backup, and applies the log entries in it. If it has any, `stateMachine` must be empty, and a durable one must be
+ * open. If you use `withClients`, pass the `stateMachine` that it returns. Rejects with an error of the chunks or of the state machine.
  *
  * The entries are kept in memory during the restore, unless `again` yields the chunks of the backup a second time.
  */
 export async function restoreBackup(
-  machine: StateMachine,
+  stateMachine: StateMachine,
   { chunks, logBytes }: Content,
   again?: Content["chunks"],
 ): Promise<void> {
-  if (!logBytes) return await machine.restore(chunks);
+  if (!logBytes) return await stateMachine.restore(chunks);
   const [source, second] = [readerOf(chunks), again && readerOf(again)];
   try {
     const kept: Uint8Array[] = [];
@@ -130,15 +130,15 @@ export async function restoreBackup(
         stateIndex = (entries[0]?.index ?? 1) - 1;
         if (stateIndex === 0) for await (const _ of source.take(Infinity));
         else {
-          await machine.restore(source.take(Infinity));
-          await machine.durable?.flush(stateIndex, []);
+          await stateMachine.restore(source.take(Infinity));
+          await stateMachine.durable?.flush(stateIndex, []);
         }
       }
       const commands = entries.filter((entry) => entry.kind === "command");
       for (let at = 0; at < commands.length; at += COMMANDS_PER_APPLY)
-        await machine.apply(commands.slice(at, at + COMMANDS_PER_APPLY));
+        await stateMachine.apply(commands.slice(at, at + COMMANDS_PER_APPLY));
     }
-    (machine as ExtendedMachine).extension?.onBackupApplied?.();
+    (stateMachine as ExtendedMachine).extension?.onBackupApplied?.();
   } finally {
     await Promise.all([source.close(), second?.close()]);
   }

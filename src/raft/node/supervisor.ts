@@ -1,4 +1,4 @@
-/** Appends the decisions of a `Supervised` machine ahead of the waiting commands, and hides its state while that is in doubt. */
+/** Appends the decisions of a `Supervised` state machine ahead of the waiting commands, and hides its state while that is in doubt. */
 
 import { clusterTimeNow } from "../core/cluster-time.ts";
 import { has } from "../core/membership.ts";

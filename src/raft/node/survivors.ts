@@ -91,7 +91,7 @@ export function logEndOf(
 }
 
 /**
- * Returns the latest state of a stopped member, and the log after it. Writes nothing to the storage. `flushed` is the member's opened durable machine, with
+ * Returns the latest state of a stopped member, and the log after it. Writes nothing to the storage. `flushed` is the member's opened durable state machine, with
  * the index of its state. Rejects with `RAFT_CHANGE_UNSAFE` if there is no state from which the log goes on.
  */
 export async function backupOfStorage(
@@ -123,7 +123,7 @@ export async function backupOfStorage(
   if (state.index < compacted.index)
     throw refused(
       flushed === undefined
-        ? `the state machine "${stateMachine}" keeps its state itself: start the member and use --without-leader, or pass the machine to rescueStopped of quorate/admin`
+        ? `the state machine "${stateMachine}" keeps its state itself: start the member and use --without-leader, or pass the state machine to rescueStopped of quorate/admin`
         : "the state of the member with the most recent log is damaged, and the log does not contain all commands: declare it lost if another member is left, or use an older backup",
     );
   const { clusterUid } = activeConfiguration(configurations);

@@ -23,7 +23,7 @@ export class Announcements implements Part {
     Announcement: (message) => this.#onMessage(message),
     AnnouncementResponse: (message) => this.#onMessage(message),
   };
-  /** Set when a text arrives from another member. A `Supervised` machine then decides in the next turn, which resets it. */
+  /** Set when a text arrives from another member. A `Supervised` state machine then decides in the next turn, which resets it. */
   hasNews = false;
   /** The last advice of the state machine while this member led. */
   advice: VoteAdvice = { needed: [], held: [] };

@@ -58,7 +58,7 @@ const rules: Rules<keyof WithClientsOptions> = {
 };
 
 /** The options `stateMachine` and `onClient` of `RaftNode.start`. */
-export interface MachineWithClients<
+export interface StateMachineWithClients<
   Result = unknown,
   Query = unknown,
   Answer = unknown,
@@ -93,7 +93,7 @@ export interface MachineWithClients<
 export function withClients<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
   stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query> = {},
-): MachineWithClients<Result, Query, Answer, Command> {
+): StateMachineWithClients<Result, Query, Answer, Command> {
   throwIfInvalid(stateMachineRule("stateMachine", stateMachine));
   checkOptions(options, rules);
   if (options.tables !== undefined && options.tables.durable !== stateMachine.durable) {
@@ -133,7 +133,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
   stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query>,
   extension?: ServerExtension<Result, Query>,
-): MachineWithClients<Result, Query, Answer, Command> {
+): StateMachineWithClients<Result, Query, Answer, Command> {
   const { serverOf, canWait, bounds = BOUNDS } = extension ?? {};
   const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
   const encode = extension === undefined ? encodeResult : encodeImmutable;
@@ -174,7 +174,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     servers.set(host, found);
     return found;
   };
-  return spreadGroup<MachineWithClients<Result, Query, Answer, Command>>("withClients", {
+  return spreadGroup<StateMachineWithClients<Result, Query, Answer, Command>>("withClients", {
     // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.
     stateMachine: machine as StateMachine<Result, Query, Answer, Command>,
     onClient: (host, connection) => new ServedConnection(serverFor(host), connection),

@@ -10,7 +10,7 @@ import { MARK } from "../json/commands.ts";
 import { definitionRules, REQUIRED, type AnyDefinition } from "../json/definition.ts";
 import { stateMachineOf } from "../json/json-state.ts";
 import { RaftNode, type NodeOptions } from "../node/node.ts";
-import { withClients, type MachineWithClients } from "../server/with-clients.ts";
+import { withClients, type StateMachineWithClients } from "../server/with-clients.ts";
 import { keepMemberInfo, logStart, SharedFolder } from "./member-info.ts";
 import { fileStorage } from "../storage/file-storage.ts";
 import { MemoryConnection } from "../transport/memory.ts";
@@ -126,7 +126,7 @@ async function lock(folder: SharedFolder): Promise<() => void> {
 }
 
 /** Connects to this member in memory, and to the others through its transport. So the client needs no network or credentials of its own. */
-function linkOf(node: RaftNode, transport: Transport, served: MachineWithClients): ClientLink {
+function linkOf(node: RaftNode, transport: Transport, served: StateMachineWithClients): ClientLink {
   // The client has gathered the calls of a loop iteration, and sends only from the next one. So its frames need not wait again.
   const defer = (arrive: () => void): void => systemClock.soon(() => node.turnAtOnce(arrive));
   return {

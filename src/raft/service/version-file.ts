@@ -9,7 +9,7 @@ import type { Outline } from "../json/definition.ts";
 import type { Machine } from "../json/machine.ts";
 import { PRIVATE_FILE } from "../util/folders.ts";
 
-/** Compares the machine with the file, and then keeps the file up to date. Throws `RAFT_FORMAT_VERSION`. */
+/** Compares the state machine with the file, and then keeps the file up to date. Throws `RAFT_FORMAT_VERSION`. */
 export function guardVersion(folder: string, machine: Machine): void {
   const path = join(folder, "log", "version");
   const { name } = machine.definition;

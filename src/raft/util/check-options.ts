@@ -268,7 +268,7 @@ export function listFor(length: number): unknown[] {
 const MARK = "quorate.spread";
 
 /**
- * Options that belong together, and that a caller spreads into the options of a node: `{ ...options, ...withClients(machine) }`. A later
+ * Options that belong together, and that a caller spreads into the options of a node: `{ ...options, ...withClients(stateMachine) }`. A later
  * property replaces an earlier one without a trace. So each group has a symbol of its own, which is spread with it.
  */
 export interface SpreadGroup {

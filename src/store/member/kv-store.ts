@@ -7,7 +7,7 @@ import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
 import { serverRules, withExtension } from "../../raft/server/with-clients.ts";
 import type {
-  MachineWithClients,
+  StateMachineWithClients,
   OwnServer,
   ServerExtension,
   ServerOptions,
@@ -85,7 +85,7 @@ const rules = {
 };
 
 /** The options `stateMachine`, `onClient` and `whileLeading` of `RaftNode.start`. Use the store through a client, not through the node. */
-export interface StoreParts extends MachineWithClients<unknown, never> {
+export interface StoreParts extends StateMachineWithClients<unknown, never> {
   readonly whileLeading: LeaderTask;
 }
 

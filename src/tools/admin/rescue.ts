@@ -48,7 +48,7 @@ export interface RescueOptions<Member> {
    * it `copyOf(path)`, a temporary copy of the folder with its files. A relative `path` begins at the member's data folder, if it has one.
    * If you use `withClients`, return its `stateMachine`: otherwise the backup is unusable.
    */
-  readonly machineOf?: (
+  readonly stateMachineOf?: (
     copyOf: (path: string) => string,
     stateMachine: string,
     member: Member,
@@ -72,7 +72,7 @@ interface Survivor extends RemoteStatus {
  */
 export async function rescueStopped<Member extends StoppedMember, Value>(
   members: readonly Member[],
-  { lost, machineOf }: RescueOptions<Member>,
+  { lost, stateMachineOf }: RescueOptions<Member>,
   save: (backup: Rescued) => Promise<Value>,
 ): Promise<Value> {
   const opened: { close(): Promise<void> }[] = [];
@@ -94,7 +94,7 @@ export async function rescueStopped<Member extends StoppedMember, Value>(
         if (!paths.has(original)) paths.set(original, temporaryCopy(original, opened));
         return paths.get(original) as string;
       };
-      return { ...survivor, paths, create: () => machineOf?.(copyOf, stateMachine, member) };
+      return { ...survivor, paths, create: () => stateMachineOf?.(copyOf, stateMachine, member) };
     });
     const newest = copies[survivors.indexOf(best)] as RescuedCopy;
     const { flushed, refused } = await openState(newest, copies);

@@ -96,11 +96,11 @@ export function saveFolders(
 ): Promise<Saved> {
   return withStop((stop) => {
     onAbort(stop, () => process.exit(130));
-    return rescueStopped(folders, { lost, machineOf }, (state) => write(state, path, force));
+    return rescueStopped(folders, { lost, stateMachineOf }, (state) => write(state, path, force));
   });
 }
 
-function machineOf(copyOf: (path: string) => string, name: string) {
+function stateMachineOf(copyOf: (path: string) => string, name: string) {
   return name === STORE_NAME ? storeIn(dirname(copyOf(STATE))).stateMachine : undefined;
 }
 

@@ -8,7 +8,7 @@ export async function simulation() {
   const options = { runs: 1, seed: 4, atEnd: () => undefined };
   const machine = await simulate({
     ...options,
-    machine: () =>
+    stateMachine: () =>
       jsonState({
         name: "test",
         initial: { total: 0 },

@@ -90,11 +90,11 @@ const failuresOf = (change: Parameters<typeof fixture>[0]): Promise<readonly str
   failedCases(durableStateConformance(fixture(change)));
 
 describe("a state machine that breaks a rule of durable states", () => {
-  test("a machine that keeps all rules passes", async () => {
+  test("a state machine that keeps all rules passes", async () => {
     expect(await failuresOf(() => undefined)).toEqual([]);
   });
 
-  test("a machine that shows only flushed commands passes both suites", async () => {
+  test("a state machine that shows only flushed commands passes both suites", async () => {
     const flushedOnly = fixture(({ durable }) => (durable.readsFlushedState = true));
     const options = { readsFlushedState: true };
     const create = () => new DurableJournal({ saved: undefined }, options);
@@ -108,7 +108,7 @@ describe("a state machine that breaks a rule of durable states", () => {
   test.each([
     ["drops all metadata", () => false, ["flush adds", "a command of a client"]],
     ["deletes no metadata", ([, bytes]: MetadataChange) => bytes !== undefined, ["flush adds"]],
-  ])("a machine that %s fails", async (_, isStored, rules) => {
+  ])("a state machine that %s fails", async (_, isStored, rules) => {
     const failures = await failuresOf(({ durable }) => {
       const flush = durable.flush.bind(durable);
       durable.flush = (index, metadata) => flush(index, metadata.filter(isStored));
@@ -116,7 +116,7 @@ describe("a state machine that breaks a rule of durable states", () => {
     expect(failures).toEqual(rules.map((rule) => expect.stringContaining(rule)));
   });
 
-  test("a machine that ignores the id of the storage fails", async () => {
+  test("a state machine that ignores the id of the storage fails", async () => {
     const failures = await failuresOf((machine) => {
       const open = machine.durable.open.bind(machine.durable);
       machine.durable.open = () => open("the same");
@@ -124,7 +124,7 @@ describe("a state machine that breaks a rule of durable states", () => {
     expect(failures).toEqual(["durable state: the state of another storage counts as missing"]);
   });
 
-  test("a machine that flushes the state at the end of the flush fails", async () => {
+  test("a state machine that flushes the state at the end of the flush fails", async () => {
     const failures = await failuresOf((machine) => {
       const flush = machine.durable.flush.bind(machine.durable);
       machine.durable.flush = async (index, metadata) => {

@@ -1,4 +1,4 @@
-/** Tests that the state machine conformance suite accepts a correct machine and detects mistakes in others. */
+/** Tests that the state machine conformance suite accepts a correct state machine and detects mistakes in others. */
 
 import { describe, expect, test } from "vitest";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
@@ -12,7 +12,7 @@ interface Result {
   count: number;
 }
 
-/** A correct machine. Each command is a name; the machine counts how often it has received each one. */
+/** A correct state machine. Each command is a name; the state machine counts how often it has received each one. */
 class Tally implements StateMachine<Result, string, number> {
   protected counts = new Map<string, number>();
 
@@ -67,7 +67,7 @@ function failuresOf(Machine: TallyClass): Promise<readonly string[]> {
   return failedCases(casesFor(Machine));
 }
 
-test("the state machine suite accepts a correct machine @slow", async () => {
+test("the state machine suite accepts a correct implementation @slow", async () => {
   expect(await failuresOf(Tally)).toEqual([]);
 });
 
@@ -81,7 +81,7 @@ test("the state machine suite accepts a query that throws @slow", async () => {
   expect(await failuresOf(Strict)).toEqual([]);
 });
 
-test("the state machine suite detects a machine that stores the time in whole seconds @slow", async () => {
+test("the state machine suite detects an implementation that stores the time in whole seconds @slow", async () => {
   let start: number | undefined;
   class Stamping extends Tally {
     protected override add(name: string, command: AppliedCommand): Result {
@@ -98,7 +98,7 @@ test("the state machine suite detects a machine that stores the time in whole se
   );
 });
 
-test("each failure names its rule, also if the machine has thrown the error", async () => {
+test("each failure names its rule, also if the state machine has thrown the error", async () => {
   class Throwing extends Tally {
     override apply(): never {
       throw new Error("no such table");
@@ -396,7 +396,7 @@ const MISTAKES: readonly (readonly [
     },
   ],
   [
-    "shares its state with other machines",
+    "shares its state with other state machines",
     class implements StateMachine<unknown, string, number> {
       apply(commands: readonly AppliedCommand[]): readonly unknown[] {
         return commands.map(({ payload }) => {
@@ -418,9 +418,12 @@ const MISTAKES: readonly (readonly [
 ];
 
 describe("wrong state machines", () => {
-  test.each(MISTAKES)("the state machine suite detects a machine that %s", async (_, Machine) => {
-    expect(await failuresOf(Machine)).not.toEqual([]);
-  });
+  test.each(MISTAKES)(
+    "the state machine suite detects an implementation that %s",
+    async (_, Machine) => {
+      expect(await failuresOf(Machine)).not.toEqual([]);
+    },
+  );
 });
 
 async function textOf(chunks: AsyncIterable<Uint8Array>): Promise<string> {

@@ -1,4 +1,4 @@
-/** The machine of `replicate`: its values, its reads, and its commands. */
+/** The state machine of `replicate`: its values, its reads, and its commands. */
 
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
@@ -11,7 +11,7 @@ import { fromText, toText } from "../../../src/raft/json/values.ts";
 import { Lines } from "../../store/embed/members.ts";
 import { ManualTimers } from "../../support/manual-clock.ts";
 
-/** Returns a machine that has applied the first decision of its cluster. Its only command is `change`. */
+/** Returns a state machine that has applied the first decision of its cluster. Its only command is `change`. */
 function member<State extends object>(initial: State, change: (state: State) => unknown = () => 0) {
   const logger = new Lines();
   const definition = { name: "test", initial, commands: { change: change as () => unknown } };

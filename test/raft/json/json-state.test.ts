@@ -76,7 +76,7 @@ test("a command that is not JSON is rejected and changes nothing", async () => {
   expect(machine.query()).toEqual({ start: 1, a: 2 });
 });
 
-test("machines share neither the initial state nor the answers to queries", async () => {
+test("state machines share neither the initial state nor the answers to queries", async () => {
   const [one, other] = [totals(), totals()];
   await one.apply([entry(1, jsonCommand("add", { name: "start", by: 1 }))]);
   Object.assign(await one.query(), { start: 100 });
@@ -223,7 +223,7 @@ test("a refusal reaches the callers of a node and of a client, as with replicate
   await close();
 });
 
-test("a machine in withClients gets the commands of whileLeading, and parses them", async () => {
+test("a state machine in withClients gets the commands of whileLeading, and parses them", async () => {
   const due = [jsonCommand("add")];
   const { clock, node, close } = await startCounter(() => due.pop());
 
@@ -233,7 +233,7 @@ test("a machine in withClients gets the commands of whileLeading, and parses the
   await close();
 });
 
-test("a leader goes on if its machine rejects a command of whileLeading", async () => {
+test("a leader goes on if its state machine rejects a command of whileLeading", async () => {
   const due = [jsonCommand("add"), jsonCommand("add", "5"), jsonCommand("removed")];
   const { clock, node, close } = await startCounter(() => due.pop());
 

@@ -74,7 +74,7 @@ class Log {
     return opened.sessionId;
   }
 
-  /** Replaces the machine by a new one that is restored from its snapshot. */
+  /** Replaces the state machine by a new one that is restored from its snapshot. */
   async restart(): Promise<void> {
     const snapshot = this.machine.snapshot();
     const counter = Object.assign(new Counter(), { extension: this.#extension });
@@ -470,8 +470,12 @@ describe("limits and options", () => {
   test("the error for an invalid argument of withSessions names it and its value", () => {
     const counter = new Counter();
     const refused: [machine: unknown, options: unknown, mention: string][] = [
-      [undefined, {}, "machine must be an object with the methods"],
-      [Counter, {}, "machine must be an object with the methods apply, query, snapshot, restore"],
+      [undefined, {}, "stateMachine must be an object with the methods"],
+      [
+        Counter,
+        {},
+        "stateMachine must be an object with the methods apply, query, snapshot, restore",
+      ],
       [counter, null, "the options must be an object, not null"],
       [counter, { maxSession: 5 }, "maxSession is not an option"],
       [

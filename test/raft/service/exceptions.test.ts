@@ -211,7 +211,7 @@ test("an operator's word waits for the copy of the log @slow", async () => {
   expect(at(1).logger.text).toContain("A copy of the log is in here");
 });
 
-test("the machine of jsonState reads the variable that its advice names @slow", async () => {
+test("the state machine of jsonState reads the variable that its advice names @slow", async () => {
   const { at, clock, propose, start, waitingFor } = await membersOf(next);
   await propose(1, "freeze");
   await at(1).kill();

@@ -1,4 +1,4 @@
-/** Members with the machine and the calls of `replicate`, on a manual clock. Each member can run other code. */
+/** Members with the state machine and the calls of `replicate`, on a manual clock. Each member can run other code. */
 
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { withClients } from "../../../src/raft/client/index.ts";

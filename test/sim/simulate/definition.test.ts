@@ -21,7 +21,7 @@ function refuse(): never {
 test("a correct definition passes, with typed commands, results and reads", async () => {
   const { answered } = await simulate({
     ...SHORT,
-    machine: {
+    stateMachine: {
       name: "test",
       initial: { seen: new Set<number>(), max: Infinity },
       commands: { see: ({ seen }, n: number) => seen.add(n) },
@@ -31,7 +31,7 @@ test("a correct definition passes, with typed commands, results and reads", asyn
       expect((await propose("see", n)).has(n)).toBe(true);
       expect(await read(({ seen }) => seen.has(n))).toBe(true);
     },
-    invariant: ({ machine }) => expect(machine.query().max).toBe(Infinity),
+    invariant: ({ stateMachine }) => expect(stateMachine.query().max).toBe(Infinity),
   });
 
   expect(answered).toBeGreaterThan(0);
@@ -41,7 +41,7 @@ test.each([1, 2, 3])("a counter outside of the state is found with seed %i", asy
   const running = simulate({
     seed,
     shrinkRuns: 0,
-    machine() {
+    stateMachine() {
       let next = 0;
       return jsonState({
         name: "test",
@@ -50,7 +50,7 @@ test.each([1, 2, 3])("a counter outside of the state is found with seed %i", asy
       });
     },
     workload: ({ propose }) => propose(jsonCommand("next")),
-    invariant: ({ machine }) => expect(machine.query().id).toBeGreaterThan(0),
+    invariant: ({ stateMachine }) => expect(stateMachine.query().id).toBeGreaterThan(0),
   });
 
   await expect(running).rejects.toThrow("variables outside of the state");
@@ -61,7 +61,7 @@ test("the report shows a difference at the end of a long state, also without fau
     ...SHORT,
     profile: "calm",
     shrinkRuns: 0,
-    machine() {
+    stateMachine() {
       let next = 0;
       const initial = { a: "a".repeat(300), id: 0 };
       return jsonState({
@@ -90,7 +90,7 @@ test.each<[string, (list: unknown[], input: object) => unknown]>([
   const running = simulate({
     ...SHORT,
     shrinkRuns: 2,
-    machine: { name: "test", initial: [] as unknown[], commands: { add } },
+    stateMachine: { name: "test", initial: [] as unknown[], commands: { add } },
     workload: ({ propose }) => propose("add", { n: 1 }),
   });
 
@@ -111,7 +111,7 @@ test("a refusal reaches the workload of a jsonState with its fields", async () =
 
   await simulate({
     ...CALM,
-    machine: () => jsonState(list),
+    stateMachine: () => jsonState(list),
     async workload({ propose }) {
       expect((await propose(jsonCommand("push", 1))).result).toBeTypeOf("number");
       await propose(jsonCommand("push", -1)).catch(
@@ -129,7 +129,7 @@ test("a reducer as a command fails, and passes with the advice", async () => {
   const run = (add: typeof reducer) =>
     simulate({
       ...CALM,
-      machine: { name: "sum", initial: { total: 0 }, commands: { add } },
+      stateMachine: { name: "sum", initial: { total: 0 }, commands: { add } },
       workload: ({ propose }) => propose("add", 1),
     });
 
@@ -141,7 +141,7 @@ const readSorted = (method: "sort" | "toSorted") =>
   simulate({
     ...CALM,
     durationMs: 500,
-    machine: { ...list, initial: Array.from({ length: 6000 }, (_, n) => 6000 - n) },
+    stateMachine: { ...list, initial: Array.from({ length: 6000 }, (_, n) => 6000 - n) },
     async workload({ propose, read }) {
       await read((state) => (state as number[])[method]((a, b) => a - b)[0]);
       await propose("push", 1);
@@ -165,7 +165,7 @@ const change = (state: object): undefined => void Object.assign(state, { total: 
 test("a read that changes the copy of the root fails, also if it throws and the workload catches that", async () => {
   const running = simulate({
     ...CALM,
-    machine: counter,
+    stateMachine: counter,
     workload: ({ read }) => read((state) => change(state) ?? refuse()).catch(() => undefined),
   });
 
@@ -175,7 +175,7 @@ test("a read that changes the copy of the root fails, also if it throws and the 
 test.each(["query", "whileLeading"])("a %s that changes the state fails", async (name) => {
   const running = simulate({
     ...CALM,
-    machine: () => jsonState({ ...counter, [name]: change }),
+    stateMachine: () => jsonState({ ...counter, [name]: change }),
     workload: ({ read }) => read(),
   });
 
@@ -187,7 +187,7 @@ test("a read gets plain objects, and a new root after each change", async () => 
 
   const { answered } = await simulate({
     ...CALM,
-    machine: counter,
+    stateMachine: counter,
     async workload({ propose, read }) {
       const total = await propose("add");
       const remembered = await read((state) => {
@@ -201,23 +201,26 @@ test("a read gets plain objects, and a new root after each change", async () => 
   expect(answered).toBeGreaterThan(0);
 });
 
-const atEnd = ({ machines }: { machines: ReadonlyMap<string, { query(): number[] }> }) =>
-  expect([...machines.values()][0]?.query().at(-1)).toBe(0);
+const atEnd = ({ stateMachines }: { stateMachines: ReadonlyMap<string, { query(): number[] }> }) =>
+  expect([...stateMachines.values()][0]?.query().at(-1)).toBe(0);
 
 test("whileLeading runs as a part of a definition, and as an option", async () => {
   expect.hasAssertions();
 
   await simulate({
     ...CALM,
-    machine: { ...list, whileLeading: (state) => (state.at(-1) === 0 ? undefined : ["push", 0]) },
+    stateMachine: {
+      ...list,
+      whileLeading: (state) => (state.at(-1) === 0 ? undefined : ["push", 0]),
+    },
     workload: ({ propose }) => propose("push", 1),
     atEnd,
   });
   await simulate({
     ...CALM,
-    machine: () => jsonState(list),
-    whileLeading: (_, machine) =>
-      machine.query().at(-1) === 0 ? undefined : jsonCommand("push", 0),
+    stateMachine: () => jsonState(list),
+    whileLeading: (_, stateMachine) =>
+      stateMachine.query().at(-1) === 0 ? undefined : jsonCommand("push", 0),
     workload: ({ propose }) => propose(jsonCommand("push", 1)),
     atEnd,
   });
@@ -230,7 +233,7 @@ test.each<[string, unknown]>([
 ])("a wrong command of whileLeading is reported: %s", async (text, due) => {
   const running = simulate({
     ...CALM,
-    machine: { ...list, whileLeading: () => due as never },
+    stateMachine: { ...list, whileLeading: () => due as never },
     workload: ({ propose }) => propose("push", 1),
   });
 
@@ -258,7 +261,7 @@ test("a member parses each input under faults, with random defaults and a class 
   const { answered } = await simulate({
     ...SHORT,
     runs: 2,
-    machine: notes,
+    stateMachine: notes,
     async workload({ propose, read }) {
       const id = await propose("add", { url: new URL("http://host/path") });
       expect(await read(({ hosts }) => hosts.get(id))).toBe("host");
@@ -279,7 +282,7 @@ test("a member parses each input under faults, with random defaults and a class 
 test("the member of a jsonState parses the input of a command", async () => {
   const { answered } = await simulate({
     ...CALM,
-    machine: () => jsonState(notes),
+    stateMachine: () => jsonState(notes),
     async workload({ propose }) {
       const { result } = await propose(jsonCommand("add", { url: "http://host/path" }));
       expect(result).toHaveLength(36);
@@ -296,7 +299,7 @@ test.each<[string, unknown[]]>([
 ])("a wrong call that the workload does not catch is reported: %s", async (text, call) => {
   const running = simulate({
     ...CALM,
-    machine: notes,
+    stateMachine: notes,
     workload: ({ propose }) => Reflect.apply(propose, undefined, call),
   });
 

@@ -22,6 +22,6 @@ test("the error for a property of the library asks the user to report it", () =>
   expect(hintOf("log-matching")).toContain("please report it");
 });
 
-test("the error for a machine that waits forever mentions timers and I/O for any property", () => {
-  expect(hintOf("same-state", `its machine waits for ${NEVER}`)).toContain("a timer or I/O");
+test("the error for a state machine that waits forever mentions timers and I/O for any property", () => {
+  expect(hintOf("same-state", `its state machine waits for ${NEVER}`)).toContain("a timer or I/O");
 });

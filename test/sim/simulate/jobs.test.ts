@@ -178,13 +178,13 @@ test("a handler with an endless loop is found", async () => {
   expect(property).toBe("endless");
 });
 
-test("simulate refuses jobs without handlers, and jobs together with a machine", async () => {
+test("simulate refuses jobs without handlers, and jobs together with a state machine", async () => {
   const workload = queued as () => unknown;
   for (const [options, text] of [
     [{ jobs: {}, workload }, /jobs must be an object with a handler for each queue, not/],
     [{ jobs: { mail: 5 }, workload }, /jobs must be an object with a handler for each queue, not/],
     [{ jobs: { mail: handler } }, /workload must be a function, not undefined/],
-    [{ jobs: { mail: handler }, workload, machine: handler }, /machine is not an option/],
+    [{ jobs: { mail: handler }, workload, stateMachine: handler }, /stateMachine is not an option/],
   ] as const)
     await expect(simulate(options as unknown as SimulateStoreOptions)).rejects.toThrow(text);
 });

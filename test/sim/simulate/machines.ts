@@ -3,7 +3,7 @@
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { SimulatedClient } from "../../../sim/simulate/index.ts";
 
-/** A correct machine. It counts how often each name was proposed, and returns that count. */
+/** A correct state machine. It counts how often each name was proposed, and returns that count. */
 export class Tally implements StateMachine<number, string, number> {
   protected counts = new Map<string, number>();
 
@@ -79,7 +79,7 @@ export class Capped extends Tally {
   }
 }
 
-/** A correct machine whose snapshot has one chunk per name. */
+/** A correct state machine whose snapshot has one chunk per name. */
 export class Lines extends Tally {
   override async *snapshot(): AsyncGenerator<Uint8Array> {
     for (const pair of this.pairs()) yield Buffer.from(`${JSON.stringify(pair)}\n`);
@@ -133,7 +133,7 @@ export class Batcher extends Tally {
   }
 }
 
-/** A correct machine whose snapshot depends on the order of its map, which can change after a restore. */
+/** A correct state machine whose snapshot depends on the order of its map, which can change after a restore. */
 export class Unordered extends Tally {
   protected override plain(): [string, number][] {
     const [first, ...rest] = [...this.counts];
@@ -141,7 +141,7 @@ export class Unordered extends Tally {
   }
 }
 
-/** A correct machine with asynchronous methods. */
+/** A correct state machine with asynchronous methods. */
 export class Slow implements StateMachine<number, string, number> {
   readonly #tally = new Tally();
 

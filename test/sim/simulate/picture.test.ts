@@ -53,7 +53,7 @@ test("the picture shows a member that returns a wrong result after a restart fro
   const folder = await mkdtemp(join(tmpdir(), "quorate-picture-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const report = join(folder, "run.html");
-  const options = { machine: () => new Tickets(), snapshot: { everyEntries: 5 }, report };
+  const options = { stateMachine: () => new Tickets(), snapshot: { everyEntries: 5 }, report };
   const run = scenario(options, async (cluster) => {
     const old = await cluster.leader();
     cluster.isolate(old);

@@ -41,7 +41,7 @@ type Sell = (state: { cents: number }, amount: number) => number;
 function release(sell: Sell | { input: z.ZodType<number, number>; run: Sell }, changed?: ["sell"]) {
   return simulate({
     ...CALM,
-    machine: { ...next, commands: { sell: sell as Sell } },
+    stateMachine: { ...next, commands: { sell: sell as Sell } },
     changed,
     workload: ({ propose }) => propose("sell", 3),
   });
@@ -56,7 +56,7 @@ test("a correct release is withdrawn and rolled out, and most runs reach the swi
     runs: 6,
     callsPerSecond: 10,
     shrinkRuns: 0,
-    machine: v2,
+    stateMachine: v2,
     model: (): (typeof runs)[0] => (runs[runs.length] = { code: {}, version: 1 }),
     async workload({ propose, read, random }) {
       await propose("sell", 0.07);
@@ -65,9 +65,9 @@ test("a correct release is withdrawn and rolled out, and most runs reach the swi
       });
       await (random.below(2) === 0 ? propose("sellCents", 50) : propose("reset"));
     },
-    invariant({ machine, member, model }) {
-      model.code[member] = `${model.code[member] ?? ""}${machine.formatVersion}`;
-      model.version = Math.max(model.version, machine.version());
+    invariant({ stateMachine, member, model }) {
+      model.code[member] = `${model.code[member] ?? ""}${stateMachine.formatVersion}`;
+      model.version = Math.max(model.version, stateMachine.version());
     },
   });
 
@@ -80,14 +80,14 @@ test("a new command is rejected without effect until the switch", async () => {
 
   await simulate({
     ...CALM,
-    machine: v2,
+    stateMachine: v2,
     workload: ({ propose }) =>
       propose("sellCents", 1).then(
         () => outcomes.push("ok"),
         (error) => isRaftError(error, "RAFT_OTHER_RELEASE") && outcomes.push(error.outcome),
       ),
-    invariant: ({ machine }) =>
-      machine.version() === 2 || expect(machine.query()).toEqual({ euros: 0 }),
+    invariant: ({ stateMachine }) =>
+      stateMachine.version() === 2 || expect(stateMachine.query()).toEqual({ euros: 0 }),
   });
 
   expect([...new Set(outcomes)]).toEqual(["rejected", "ok"]);
@@ -96,7 +96,7 @@ test("a new command is rejected without effect until the switch", async () => {
 test("a workload that only sends a removed command passes, although its last calls are rejected", async () => {
   const { answered } = await simulate({
     ...CALM,
-    machine: { ...next, commands: {} },
+    stateMachine: { ...next, commands: {} },
     workload: ({ propose }) => propose("sell", 1),
   });
 
@@ -106,7 +106,7 @@ test("a workload that only sends a removed command passes, although its last cal
 test("a name that no version has is reported", async () => {
   const running = simulate({
     ...CALM,
-    machine: v2,
+    stateMachine: v2,
     workload: ({ propose }) => propose("sel" as "sell", 1),
   });
 
@@ -126,7 +126,7 @@ test.each<[string, Sell]>([
 test("a command with another meaning is also reported if the workload asks for the version", async () => {
   const running = simulate({
     ...CALM,
-    machine: { ...next, commands: { sell: addCents } },
+    stateMachine: { ...next, commands: { sell: addCents } },
     workload: async ({ propose, version }) => propose("sell", (await version()) >= 2 ? 300 : 3),
   });
 
@@ -153,7 +153,7 @@ test.each([false, true])(
 const releaseStricter = (onInvalid: () => never) =>
   simulate({
     ...CALM,
-    machine: {
+    stateMachine: {
       ...next,
       commands: {
         sell: {
@@ -186,7 +186,7 @@ const throwsAtZero = (state: { euros: number }, euros: number) =>
 test("a fix of an exception passes if the workload sends its input only after the switch", async () => {
   const { answered } = await simulate({
     ...CALM,
-    machine: { ...v2, previous: { ...v1, commands: { sell: throwsAtZero } } },
+    stateMachine: { ...v2, previous: { ...v1, commands: { sell: throwsAtZero } } },
     workload: async ({ propose, version }) => propose("sell", (await version()) >= 2 ? 0 : 1),
   });
 
@@ -206,7 +206,7 @@ test("a new counter and a random default do not change the meaning of a command"
 
   const { answered } = await simulate({
     ...CALM,
-    machine: {
+    stateMachine: {
       name: "ids",
       version: 2,
       previous,
@@ -247,7 +247,7 @@ test.each<[string, object]>([
     { commands: { sell: () => JSON.parse("{") } },
   ],
 ])("the report says that %s", async (text, bug) => {
-  const running = simulate({ ...CALM, machine: { ...v2, ...bug }, workload: sellOne });
+  const running = simulate({ ...CALM, stateMachine: { ...v2, ...bug }, workload: sellOne });
 
   await expect(running).rejects.toThrow(text);
 });

@@ -11,8 +11,8 @@ test("the page of simulate shows the run with the violation, or the first run if
   const folder = await mkdtemp(join(tmpdir(), "quorate-page-"));
   onTestFinished(() => rm(folder, { recursive: true }));
   const report = join(folder, "run.html");
-  const right = { machine: () => new Tally(), workload, members: 3, durationMs: 500, runs: 1 };
-  const wrong = { ...right, machine: () => new Hoarder(), runs: 20, shrinkRuns: 0 };
+  const right = { stateMachine: () => new Tally(), workload, members: 3, durationMs: 500, runs: 1 };
+  const wrong = { ...right, stateMachine: () => new Hoarder(), runs: 20, shrinkRuns: 0 };
 
   await simulate({ ...right, report });
   const good = await readFile(report, "utf8");

@@ -37,11 +37,11 @@ async function replaceAll<Member extends ScenarioMember>(cluster: ScenarioCluste
 }
 
 test("a definition, a state machine and the store keep their data when all members are replaced @slow", async () => {
-  await scenario({ machine: sum, spares: 2 }, async (cluster) => {
+  await scenario({ stateMachine: sum, spares: 2 }, async (cluster) => {
     for (let n = 0; n < 25; n += 1) await (await cluster.leader()).propose("add", 1);
     expect(await (await replaceAll(cluster)).propose("add", 1)).toBe(26);
   });
-  await scenario({ machine: () => new Journal(), spares: 2 }, async (cluster) => {
+  await scenario({ stateMachine: () => new Journal(), spares: 2 }, async (cluster) => {
     await (await cluster.leader()).propose(Buffer.from("x"));
     expect((await (await replaceAll(cluster)).read(undefined)).answer).toHaveLength(1);
   });
@@ -56,7 +56,7 @@ test("a definition, a state machine and the store keep their data when all membe
 });
 
 test.each([0, 5000])("a removed member can be added again after %i ms @slow", (ms) =>
-  scenario({ machine: sum }, async (cluster) => {
+  scenario({ stateMachine: sum }, async (cluster) => {
     const { leader, one } = await rolesIn(cluster);
     await leader.propose("add", 3);
     await leader.changeMembers({ remove: [one] });
@@ -68,7 +68,7 @@ test.each([0, 5000])("a removed member can be added again after %i ms @slow", (m
 );
 
 test("a change has an unknown outcome if its leader crashes, and the next leader completes it @slow", () =>
-  scenario({ machine: sum, spares: 1 }, async (cluster) => {
+  scenario({ stateMachine: sum, spares: 1 }, async (cluster) => {
     const { leader, one, other } = await rolesIn(cluster);
     const { lastIndex } = leader.status();
     const change = leader.changeMembers({ add: cluster.spares, remove: [leader] });
@@ -83,7 +83,7 @@ test.each([0, 4, 8, 12, 16, 20, 24, 28, 32])(
   "a script can end %i ms after the start of a change, even without a majority @slow",
   async (ms) => {
     for (const crashes of [false, true]) {
-      const run = scenario({ machine: sum, spares: 1 }, async (cluster) => {
+      const run = scenario({ stateMachine: sum, spares: 1 }, async (cluster) => {
         const [{ leader, one, other }, { spares }] = [await rolesIn(cluster), cluster];
         leader.changeMembers({ add: spares, remove: [one] }).catch(() => undefined);
         await cluster.advance(ms);
@@ -95,7 +95,7 @@ test.each([0, 4, 8, 12, 16, 20, 24, 28, 32])(
 );
 
 test("a wrong change or transfer is rejected with its reason @slow", () =>
-  scenario({ machine: sum, spares: 1 }, async (cluster) => {
+  scenario({ stateMachine: sum, spares: 1 }, async (cluster) => {
     const { leader, one } = await rolesIn(cluster);
     const { members, spares } = cluster;
     const spare = spares[0] as typeof one;
@@ -121,7 +121,7 @@ test("a wrong change or transfer is rejected with its reason @slow", () =>
 
 test("a change that cannot end is named when the time of the script is up @slow", async () => {
   const { message } = await failureOf(
-    scenario({ machine: sum, spares: 1, durationMs: 3000 }, async (cluster) => {
+    scenario({ stateMachine: sum, spares: 1, durationMs: 3000 }, async (cluster) => {
       cluster.hold({ to: cluster.spares[0] as never });
       await (await cluster.leader()).changeMembers({ add: cluster.spares });
     }),
@@ -139,7 +139,7 @@ test("the leadership goes to the named member, or to any other one @slow", () =>
   }));
 
 test("a hold takes only the matching messages, and delivers them in their order @slow", () =>
-  scenario({ machine: sum }, async (cluster) => {
+  scenario({ stateMachine: sum }, async (cluster) => {
     const { leader, one, other } = await rolesIn(cluster);
     const { lastIndex } = one.status();
     const held = cluster.hold({ from: leader, to: one, type: "AppendEntries" });
@@ -161,7 +161,7 @@ test.each([
   ["is dropped", false],
   ["meets a cut", false],
 ])("a held entry that %s arrives: %s @slow", (fate, arrives) =>
-  scenario({ machine: sum }, async (cluster) => {
+  scenario({ stateMachine: sum }, async (cluster) => {
     const { leader, one, other } = await rolesIn(cluster);
     const { lastIndex } = one.status();
     const held = cluster.hold({ to: one });
@@ -178,7 +178,7 @@ test.each([
 );
 
 test("a hold keeps at most 10,000 messages, and ends with the script @slow", () =>
-  scenario({ machine: sum, members: 7, durationMs: 3_600_000 }, async (cluster) => {
+  scenario({ stateMachine: sum, members: 7, durationMs: 3_600_000 }, async (cluster) => {
     const held = cluster.hold();
     await cluster.until(() => held.count === 10_000);
     await cluster.advance(2000);
@@ -186,7 +186,7 @@ test("a hold keeps at most 10,000 messages, and ends with the script @slow", () 
   }));
 
 test("a hold with a wrong type, member or field is refused @slow", () =>
-  scenario({ machine: sum }, async (cluster) => {
+  scenario({ stateMachine: sum }, async (cluster) => {
     const to = await cluster.leader();
     expect(() => cluster.hold({ type: "Timeout" as never })).toThrow("TimeoutNow");
     expect(() => cluster.hold({ to: cluster.spares[0] as never })).toThrow("expected a member");
@@ -195,7 +195,7 @@ test("a hold with a wrong type, member or field is refused @slow", () =>
   }));
 
 test("a failure lists changes, transfers and holds, in the same way for the same seed @slow", async () => {
-  const options = { machine: sum, spares: 1, seed: 5 };
+  const options = { stateMachine: sum, spares: 1, seed: 5 };
   const run = () =>
     failureOf(
       scenario(options, async (cluster) => {
@@ -219,7 +219,7 @@ test("an invariant gets a copy of the state, and its failure prints the state @s
   await expect(
     scenario(
       {
-        machine: sum,
+        stateMachine: sum,
         invariant({ state }) {
           expectTypeOf(state).toEqualTypeOf<{ total: number }>();
           return (state.total += 100) < 107;
@@ -232,7 +232,7 @@ test("an invariant gets a copy of the state, and its failure prints the state @s
   ).rejects.toThrow(printed);
   await expect(
     simulate({
-      machine: sum,
+      stateMachine: sum,
       shrinkRuns: 0,
       workload: ({ propose }) => propose("add", 7),
       invariant: ({ state }) => state.total === 0,
@@ -242,7 +242,7 @@ test("an invariant gets a copy of the state, and its failure prints the state @s
 
 test("a failed invariant prints the fields of a class, and the first keys of the store @slow", async () => {
   await expect(
-    scenario({ machine: () => new Journal(), invariant: () => false }, async (cluster) =>
+    scenario({ stateMachine: () => new Journal(), invariant: () => false }, async (cluster) =>
       (await cluster.leader()).propose(Buffer.from("x")),
     ),
   ).rejects.toThrow("state:  Journal {");
@@ -257,20 +257,20 @@ const withTables = (tables: Tables) => Object.assign(new Journal(), { durable: t
 
 test("levelTables is refused before it touches the disk, and the advised memoryTables works @slow", async () => {
   const folder = "never-created";
-  const machine = () => withTables(levelTables(folder));
+  const stateMachine = () => withTables(levelTables(folder));
   const refusal = { code: "RAFT_INVALID_OPTION", message: /levelTables.*pass memoryTables\(\)/ };
   for (const run of [
-    () => scenario({ machine }, () => undefined),
-    () => simulate({ machine, workload: () => undefined }),
+    () => scenario({ stateMachine }, () => undefined),
+    () => simulate({ stateMachine, workload: () => undefined }),
   ]) {
     const { code, message } = await failureOf(run());
     expect(code).toBe(refusal.code);
     expect(message).toMatch(refusal.message);
   }
-  await scenario({ machine: () => withTables(memoryTables()) }, async (cluster) => {
+  await scenario({ stateMachine: () => withTables(memoryTables()) }, async (cluster) => {
     const leader = await cluster.leader();
     await leader.propose(Buffer.from("x"));
-    await expect(cluster.restart(leader, { machine })).rejects.toThrow(refusal.message);
+    await expect(cluster.restart(leader, { stateMachine })).rejects.toThrow(refusal.message);
   });
   expect(existsSync(folder)).toBe(false);
 });
@@ -282,12 +282,12 @@ test("a database of your own that waits for I/O is blamed instead of the majorit
     readMetadata: () => [],
     close: async () => undefined,
   };
-  const machine = () => Object.assign(new Journal(), { durable });
+  const stateMachine = () => Object.assign(new Journal(), { durable });
   for (const run of [
-    () => scenario({ machine }, (cluster) => cluster.leader()),
+    () => scenario({ stateMachine }, (cluster) => cluster.leader()),
     () =>
       simulate({
-        machine,
+        stateMachine,
         members: 1,
         profile: "calm",
         shrinkRuns: 0,

@@ -39,7 +39,7 @@ const failureOf = (run: Promise<unknown>): Promise<SimulationError> =>
   );
 
 test("a state machine survives a pause, a lost disk and a restart with other code @slow", () =>
-  scenario({ machine: () => new Journal() }, async (cluster) => {
+  scenario({ stateMachine: () => new Journal() }, async (cluster) => {
     const old = await cluster.leader();
     for (let n = 0; n < 25; n += 1) await old.propose(Buffer.from("x"));
     cluster.pause(old, 5000);
@@ -52,17 +52,17 @@ test("a state machine survives a pause, a lost disk and a restart with other cod
     await expect(cluster.loseDisk(next)).rejects.toThrow("no majority");
     await cluster.readmit(old);
     await cluster.crash(next);
-    await cluster.restart(old, { machine: () => new Journal() });
+    await cluster.restart(old, { stateMachine: () => new Journal() });
     expect((await old.read(undefined)).answer).toHaveLength(26);
   }));
 
 test("each version becomes active when the last member has restarted with it @slow", () =>
-  scenario({ machine: sum }, async (cluster) => {
+  scenario({ stateMachine: sum }, async (cluster) => {
     for (const version of [2, 3]) {
       for (const member of cluster.members) {
         expect(await member.version()).toBe(version - 1);
         await cluster.restart(member, {
-          machine: { ...sumOf(version), previous: sumOf(version - 1) },
+          stateMachine: { ...sumOf(version), previous: sumOf(version - 1) },
         });
         await cluster.advance(5000);
       }
@@ -78,10 +78,10 @@ test("a new name is rejected until the switch, and its schema then parses the in
     previous: sum,
     commands: { ...sum.commands, times: { input, run: (state, { by }) => (state.total *= by) } },
   });
-  return scenario({ machine: sum }, async (cluster) => {
+  return scenario({ stateMachine: sum }, async (cluster) => {
     await (await cluster.leader()).propose("add", 3);
     for (const member of cluster.members) {
-      const released = await cluster.restart(member, { machine: next });
+      const released = await cluster.restart(member, { stateMachine: next });
       await cluster.advance(5000);
       const leader = await released.leader();
       const result = await leader.propose("times", {}).catch((error: RaftError) => error.code);
@@ -91,17 +91,21 @@ test("a new name is rejected until the switch, and its schema then parses the in
 });
 
 test("a member without data does not reject a name that only its own version lacks @slow", () =>
-  scenario({ machine: sum }, async (cluster) => {
+  scenario({ stateMachine: sum }, async (cluster) => {
     const member = await cluster.leader();
-    await cluster.restart(member, { machine: { ...sum, version: 2, previous: sum, commands: {} } });
+    await cluster.restart(member, {
+      stateMachine: { ...sum, version: 2, previous: sum, commands: {} },
+    });
     await cluster.loseDisk(member);
     await expect(member.propose("add", 1)).rejects.toMatchObject({ code: "RAFT_NOT_LEADER" });
   }));
 
 test("a read that changes the state fails a scenario @slow", async () => {
   const { message } = await failureOf(
-    scenario({ machine: { ...sum, initial: { total: 0, last: { at: 0 } } } }, async (cluster) =>
-      (await cluster.leader()).read(({ last }) => Object.assign(last, { at: 1 })),
+    scenario(
+      { stateMachine: { ...sum, initial: { total: 0, last: { at: 0 } } } },
+      async (cluster) =>
+        (await cluster.leader()).read(({ last }) => Object.assign(last, { at: 1 })),
     ),
   );
   expect(message).toMatch(/^read: state.last.at was changed by read/);
@@ -124,7 +128,7 @@ test("the store runs new modules after restarts, and a failure lists the calls o
 test("commands get the time of the leader's clock, and the script gets the right time @slow", () =>
   scenario(
     {
-      machine: {
+      stateMachine: {
         name: "time",
         initial: {},
         commands: { time: (_, __: undefined, { time }) => time },
@@ -157,7 +161,7 @@ test.each<[string, (cluster: ScenarioCluster) => unknown]>([
   ["until(", (cluster) => cluster.until(() => false)],
   ["a promise of its own", () => new Promise((resolve) => void setTimeout(resolve, 1))],
 ])("a script that waits forever for %s fails @slow", async (what, script) => {
-  const { message } = await failureOf(scenario({ machine: sum, durationMs: 2000 }, script));
+  const { message } = await failureOf(scenario({ stateMachine: sum, durationMs: 2000 }, script));
   expect(message).toContain(`stuck: after 2000 ms, the script still waits for ${what}`);
 });
 
@@ -169,7 +173,7 @@ test("a clock in a command is reported with its path, and in the same way for th
     (
       await failureOf(
         scenario(
-          { machine: { name: "visits", initial, commands: { visit } }, seed },
+          { stateMachine: { name: "visits", initial, commands: { visit } }, seed },
           async (cluster) => (await cluster.leader()).propose("visit", "ann"),
         ),
       )
@@ -187,25 +191,25 @@ test("a clock in a command is reported with its path, and in the same way for th
 test("the story of a failed invariant lists all calls that led to it @slow", async () => {
   const { story } = await failureOf(
     simulate({
-      machine: sum,
+      stateMachine: sum,
       members: 5,
       profile: "calm",
       callsPerSecond: 5,
       shrinkRuns: 0,
       workload: ({ propose }) => propose("add", 1),
-      invariant: ({ machine }) => expect(machine.query().total).toBeLessThan(8),
+      invariant: ({ stateMachine }) => expect(stateMachine.query().total).toBeLessThan(8),
     }),
   );
   expect(story.match(/calls propose/g)?.length).toBeGreaterThanOrEqual(8);
 });
 
 test("the story of a long script ends with its last calls and faults @slow", async () => {
-  const machine = {
+  const stateMachine = {
     ...sum,
     commands: { add: (state: { total: number }, n: number) => void (state.total = Date.now() + n) },
   };
   const { story } = await failureOf(
-    scenario({ machine }, async (cluster) => {
+    scenario({ stateMachine }, async (cluster) => {
       for (let n = 0; n < 13; n += 1) await cluster.restart(await cluster.leader());
       const leader = await cluster.leader();
       await leader.propose("add", 1);
@@ -218,7 +222,7 @@ test("the story of a long script ends with its last calls and faults @slow", asy
 
 test("the story shows results and refusals as the caller gets them @slow", async () => {
   const { story } = await failureOf(
-    scenario({ machine: seat }, async (cluster) => {
+    scenario({ stateMachine: seat }, async (cluster) => {
       for (const name of ["nobody", "ann", "bob"])
         await (await cluster.leader()).propose("take", name);
     }),
@@ -233,7 +237,7 @@ test.each([
   ["a promise", async () => undefined],
 ])("an invariant that returns %s fails @slow", async (what, invariant: () => unknown) => {
   await expect(
-    scenario({ machine: sum, invariant }, async (cluster) =>
+    scenario({ stateMachine: sum, invariant }, async (cluster) =>
       (await cluster.leader()).propose("add", 1),
     ),
   ).rejects.toThrow(RegExp(`invariant failed on .* has returned ${what}`));
@@ -245,7 +249,7 @@ test.each([
 test("an atEnd that returns false fails @slow", async () => {
   await expect(
     simulate({
-      machine: sum,
+      stateMachine: sum,
       profile: "calm",
       runs: 1,
       shrinkRuns: 0,
@@ -256,14 +260,14 @@ test("an atEnd that returns false fails @slow", async () => {
 });
 
 test("an id instead of a member is refused with the way to find the member @slow", () =>
-  scenario({ machine: sum }, (cluster) => {
+  scenario({ stateMachine: sum }, (cluster) => {
     expect(() => cluster.isolate("n1" as never)).toThrow("such as cluster.members[0], not 'n1'");
   }));
 
 test.each([{ runs: 2 }, { members: 8 }, { tuning: { maxAppendBytes: -1 } }])(
   "the options %j are refused",
   async (wrong) => {
-    await expect(scenario({ machine: sum, ...wrong }, () => undefined)).rejects.toMatchObject({
+    await expect(scenario({ stateMachine: sum, ...wrong }, () => undefined)).rejects.toMatchObject({
       code: "RAFT_INVALID_OPTION",
     });
   },
@@ -272,7 +276,7 @@ test.each([{ runs: 2 }, { members: 8 }, { tuning: { maxAppendBytes: -1 } }])(
 test("a type error is reported at the wrong option, and not at the definition", async () => {
   await expect(
     simulate({
-      machine: sum,
+      stateMachine: sum,
       workload: ({ propose }) => propose("add", 1),
       // @ts-expect-error -- It must be a number.
       runs: "3",

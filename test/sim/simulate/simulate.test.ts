@@ -1,4 +1,4 @@
-/** Tests of `simulate`: correct machines pass, and bugs are found, described and reproduced. */
+/** Tests of `simulate`: correct state machines pass, and bugs are found, described and reproduced. */
 // @module-tag slow
 
 import { afterEach, describe, expect, test, vi } from "vitest";
@@ -42,13 +42,13 @@ async function violationOf<Model>(
   throw new Error(`expected a violation, got ${String(found)}`);
 }
 
-function digest(machine: Tally): string {
-  return ["a", "b", "c"].map((name) => machine.query(name)).join();
+function digest(stateMachine: Tally): string {
+  return ["a", "b", "c"].map((name) => stateMachine.query(name)).join();
 }
 
-describe("simulate with a correct machine", () => {
-  test("a correct machine passes with all faults, and the totals are the same each time", async () => {
-    const options = { ...SHORT, machine: () => new Tally(), workload, seed: 12, runs: 2 };
+describe("simulate with a correct state machine", () => {
+  test("a correct state machine passes with all faults, and the totals are the same each time", async () => {
+    const options = { ...SHORT, stateMachine: () => new Tally(), workload, seed: 12, runs: 2 };
     const summary = await simulate(options);
     expect(summary).toMatchObject({ runs: 2, seed: 12 });
     expect(summary.answered).toBeGreaterThan(50);
@@ -68,7 +68,7 @@ describe("simulate with a correct machine", () => {
       members: 1,
       profile: "calm",
       runs: 1,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       model: () => crypto.randomUUID(),
       workload: ({ propose, model }) =>
         propose(Buffer.from([model, crypto.randomUUID(), Math.random(), +new Date()].join())),
@@ -83,21 +83,26 @@ describe("simulate with a correct machine", () => {
     expect([Math.random, Date]).toEqual(real);
   });
 
-  test("a machine may be asynchronous", async () => {
-    const { answered } = await simulate({ ...SHORT, machine: () => new Slow(), workload, runs: 2 });
+  test("a state machine may be asynchronous", async () => {
+    const { answered } = await simulate({
+      ...SHORT,
+      stateMachine: () => new Slow(),
+      workload,
+      runs: 2,
+    });
     expect(answered).toBeGreaterThan(50);
   });
 
-  test("a snapshot may have many chunks if the machine copies the state first", async () => {
-    const options = { ...SHORT, machine: () => new Lines(), workload, runs: 2 };
+  test("a snapshot may have many chunks if the state machine copies the state first", async () => {
+    const options = { ...SHORT, stateMachine: () => new Lines(), workload, runs: 2 };
     const { snapshotsTaken } = await simulate(options);
     expect(snapshotsTaken).toBeGreaterThan(10);
   });
 
-  test("a machine whose equal states have different snapshots needs a digest", async () => {
+  test("a state machine whose equal states have different snapshots needs a digest", async () => {
     const options = {
       ...SHORT,
-      machine: () => new Unordered(),
+      stateMachine: () => new Unordered(),
       workload,
       profile: "snapshots" as const,
       runs: 8,
@@ -110,22 +115,22 @@ describe("simulate with a correct machine", () => {
 });
 
 describe("option digest", () => {
-  const options = { ...SHORT, machine: () => new Tally(), workload, runs: 1 };
+  const options = { ...SHORT, stateMachine: () => new Tally(), workload, runs: 1 };
 
   test("a digest may be a string, a number, a bigint or a reused buffer", async () => {
     const bytes = new Uint8Array(3);
-    const inBytes = (machine: Tally): Uint8Array => {
-      for (const [at, name] of ["a", "b", "c"].entries()) bytes[at] = machine.query(name);
+    const inBytes = (stateMachine: Tally): Uint8Array => {
+      for (const [at, name] of ["a", "b", "c"].entries()) bytes[at] = stateMachine.query(name);
       return bytes;
     };
     for (const right of [
-      (machine: Tally) => machine.total,
-      (machine: Tally) => BigInt(machine.total),
+      (stateMachine: Tally) => stateMachine.total,
+      (stateMachine: Tally) => BigInt(stateMachine.total),
       inBytes,
     ]) {
       await simulate({ ...options, digest: right });
     }
-    const wrong = { ...options, machine: () => new Hoarder(), digest: inBytes, runs: 10 };
+    const wrong = { ...options, stateMachine: () => new Hoarder(), digest: inBytes, runs: 10 };
     expect((await violationOf(wrong)).property).toMatch(/^(?:same-state|faithful-snapshots)$/);
   });
 
@@ -151,11 +156,11 @@ describe("option digest", () => {
   });
 });
 
-describe("simulate finds bugs of a machine", () => {
+describe("simulate finds bugs of a state machine", () => {
   test("random results are found", async () => {
     const { property, message, seed, event } = await violationOf({
       ...SHRUNK,
-      machine: () => new Dice(),
+      stateMachine: () => new Dice(),
       workload,
       runs: 10,
     });
@@ -164,7 +169,7 @@ describe("simulate finds bugs of a machine", () => {
       "\n  hint:   `apply` must return the same result on every member; look for clocks, randomness, variables outside of the state, or fields that `snapshot` leaves out\n",
     );
     expect(message).toMatch(
-      /^same-state: n\d returned [\d.]+ for command \d+, but a new machine that applied/,
+      /^same-state: n\d returned [\d.]+ for command \d+, but a new state machine that applied/,
     );
     expect(message).toContain(`event ${event}`);
     expect(message).toContain(`simulate({ ..., seed: ${seed} }), or QUORATE_SEED=${seed}`);
@@ -173,7 +178,13 @@ describe("simulate finds bugs of a machine", () => {
 
   test("an incomplete snapshot is found, and the same seed gives the same message", async () => {
     // The first seed that finds it.
-    const options = { ...SHORT, machine: () => new Forgetful(), workload, seed: 8, shrinkRuns: 10 };
+    const options = {
+      ...SHORT,
+      stateMachine: () => new Forgetful(),
+      workload,
+      seed: 8,
+      shrinkRuns: 10,
+    };
     const found = await violationOf(options);
     expect(["same-state", "faithful-snapshots", "fresh-reads"]).toContain(found.property);
     const again = await violationOf({ ...options, runs: 1, seed: found.seed });
@@ -184,7 +195,7 @@ describe("simulate finds bugs of a machine", () => {
   test.each([1, 2, 3])(
     "a snapshot that later commands change is found with seed %i",
     async (seed) => {
-      const options = { ...SHORT, machine: () => new Live(), workload, seed };
+      const options = { ...SHORT, stateMachine: () => new Live(), workload, seed };
       expect((await violationOf(options)).property).toBe("faithful-snapshots");
     },
   );
@@ -196,10 +207,10 @@ describe("simulate finds bugs of a machine", () => {
       const first = names.map((name) => ({ ...NO_ENTRY, payload: Buffer.from(name) }));
       const options = {
         ...SHORT,
-        machine: (): Tally => {
-          const machine = new Machine();
-          machine.apply(first);
-          return machine;
+        stateMachine: (): Tally => {
+          const stateMachine = new Machine();
+          stateMachine.apply(first);
+          return stateMachine;
         },
         workload: async ({ random, propose }: SimulatedClient<Tally>) => {
           await propose(Buffer.from(random.pick(names)));
@@ -208,7 +219,7 @@ describe("simulate finds bugs of a machine", () => {
       const { property, message } = await violationOf(options);
       expect(property).toBe("faithful-snapshots");
       expect(message).toMatch(/has a snapshot at \d+.* from byte \d+ on /);
-      const inTotal = { ...options, digest: (machine: Tally) => machine.total };
+      const inTotal = { ...options, digest: (stateMachine: Tally) => stateMachine.total };
       const found = await violationOf(inTotal);
       expect(found.property).toBe("faithful-snapshots");
       expect(found.message).toMatch(/restore.* the digest is \d+ instead of \d+/);
@@ -218,7 +229,7 @@ describe("simulate finds bugs of a machine", () => {
   test("a wrong restore is found with and without a digest", async () => {
     const options = {
       ...SHORT,
-      machine: () => new Hoarder(),
+      stateMachine: () => new Hoarder(),
       workload,
       profile: "snapshots" as const,
       runs: 10,
@@ -231,7 +242,7 @@ describe("simulate finds bugs of a machine", () => {
 
   test("a wrong restore is shown with few calls even if the original run takes snapshots rarely", async () => {
     // With this seed, a member takes a snapshot after about thirty entries.
-    const options = { machine: () => new Capped(), workload, seed: 10, shrinkRuns: 20 };
+    const options = { stateMachine: () => new Capped(), workload, seed: 10, shrinkRuns: 20 };
     const { message, story } = await violationOf(options);
     expect(message).toMatch(/^faithful-snapshots: n\d has a snapshot at 3\d, but /);
     // Where the two snapshots differ.
@@ -240,7 +251,7 @@ describe("simulate finds bugs of a machine", () => {
   });
 
   test("results that depend on the batches are found", async () => {
-    const call = { ...SHORT, machine: () => new Batcher(), workload, callsPerSecond: 500 };
+    const call = { ...SHORT, stateMachine: () => new Batcher(), workload, callsPerSecond: 500 };
     const { property } = await violationOf({ ...call, profile: "tiny", runs: 10 });
     expect(property).toBe("same-state");
   });
@@ -253,7 +264,7 @@ describe("simulate finds bugs of a machine", () => {
         return Object.assign(this.#desk, { total: this.total }) as never;
       }
     }
-    const { message } = await violationOf({ ...SHORT, machine: () => new Desk(), workload });
+    const { message } = await violationOf({ ...SHORT, stateMachine: () => new Desk(), workload });
     expect(message).toContain("because it is a reference into the state: return a copy");
   });
 
@@ -266,7 +277,7 @@ describe("simulate finds bugs of a machine", () => {
     }
     const options = {
       ...SHORT,
-      machine: () => new Broken(),
+      stateMachine: () => new Broken(),
       workload,
       members: 3,
       profile: "calm",
@@ -276,10 +287,10 @@ describe("simulate finds bugs of a machine", () => {
     expect(message).toContain("five is enough");
   });
 
-  test("a machine that changes the bytes of a command is found as applied-once", async () => {
+  test("a state machine that changes the bytes of a command is found as applied-once", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Wiping(),
+      stateMachine: () => new Wiping(),
       workload,
     });
     expect(property).toBe("applied-once");
@@ -294,7 +305,7 @@ describe("simulate finds bugs of a machine", () => {
         return undefined as unknown as readonly number[];
       }
     }
-    const { property } = await violationOf({ ...SHORT, machine: () => new Mute(), workload });
+    const { property } = await violationOf({ ...SHORT, stateMachine: () => new Mute(), workload });
     expect(property).toBe("no-unexpected-stop");
   });
 
@@ -310,9 +321,9 @@ describe("simulate finds bugs of a machine", () => {
       }
     }
     // In the run of this seed, a member restores a snapshot.
-    const options = { ...SHORT, machine: () => new Stuck(), workload, seed: 1 };
+    const options = { ...SHORT, stateMachine: () => new Stuck(), workload, seed: 1 };
     const { message } = await violationOf(options);
-    expect(message).toContain("look for a timer or I/O in the machine");
+    expect(message).toContain("look for a timer or I/O in the state machine");
   });
 });
 
@@ -320,21 +331,22 @@ describe("simulate with checks of the user", () => {
   test("invariant is called with the member, the index and the model", async () => {
     const options = {
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       model: () => ({ most: 20 }),
       workload,
       invariant: ({
-        machine,
+        stateMachine,
         member,
         index,
         model,
       }: {
-        readonly machine: Tally;
+        readonly stateMachine: Tally;
         readonly member: string;
         readonly index: number;
         readonly model: { readonly most: number };
       }) => {
-        if (machine.total > model.most) throw new RangeError(`${member} has too much at ${index}`);
+        if (stateMachine.total > model.most)
+          throw new RangeError(`${member} has too much at ${index}`);
       },
     };
     const { property, cause, message } = await violationOf(options);
@@ -350,7 +362,7 @@ describe("simulate with checks of the user", () => {
     const outcomes = new Set<unknown>();
     const summary = await simulate({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       model: () => ({ acknowledged: 0, unknown: 0 }),
       workload: async ({ propose, model }) => {
         try {
@@ -362,13 +374,13 @@ describe("simulate with checks of the user", () => {
           if (outcome === "unknown") model.unknown += 1;
         }
       },
-      atEnd: ({ machines, commands, model }) => {
+      atEnd: ({ stateMachines, commands, model }) => {
         ends += 1;
-        for (const [member, machine] of machines) {
+        for (const [member, stateMachine] of stateMachines) {
           expect(member).toMatch(/^n[1-7]$/);
-          expect(machine.query("a")).toBe(commands.length);
+          expect(stateMachine.query("a")).toBe(commands.length);
         }
-        expect(machines.size).toBeGreaterThan(0);
+        expect(stateMachines.size).toBeGreaterThan(0);
         expect(commands.length).toBeGreaterThanOrEqual(model.acknowledged);
         expect(commands.length).toBeLessThanOrEqual(model.acknowledged + model.unknown);
       },
@@ -383,7 +395,7 @@ describe("simulate with checks of the user", () => {
   test("an error in atEnd is reported", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload,
       atEnd: () => Promise.reject(new Error("not what was hoped for")),
     });
@@ -394,7 +406,7 @@ describe("simulate with checks of the user", () => {
   test("an atEnd that never settles is reported", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload,
       atEnd: () => new Promise(() => undefined),
     });
@@ -416,7 +428,7 @@ describe("simulate with checks of the user", () => {
     ]) {
       const { property, cause } = await violationOf({
         ...SHORT,
-        machine: () => new Tally(),
+        stateMachine: () => new Tally(),
         workload: broken,
       });
       expect(property).toBe("workload");
@@ -427,7 +439,7 @@ describe("simulate with checks of the user", () => {
   test("a command that is not a Uint8Array is an error of the workload", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload: ({ propose }) => propose("text" as unknown as Uint8Array),
     });
     expect(property).toBe("workload");
@@ -437,7 +449,7 @@ describe("simulate with checks of the user", () => {
   test("an unknown read consistency is an error of the workload", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload: ({ read }) => read("a", { consistency: "eventual" as "local" }),
     });
     expect(property).toBe("workload");
@@ -447,7 +459,7 @@ describe("simulate with checks of the user", () => {
   test("a sleep of NaN milliseconds is an error of the workload", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload: ({ sleep }) => sleep(NaN),
     });
     expect(property).toBe("workload");
@@ -457,7 +469,7 @@ describe("simulate with checks of the user", () => {
   test("a workload call that never settles is reported", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload: async ({ propose }) => {
         await propose(Buffer.from("a"));
         await new Promise(() => undefined);
@@ -465,14 +477,14 @@ describe("simulate with checks of the user", () => {
     });
     expect(property).toBe("calls-answered");
     expect(message).toContain(
-      "the workload did not end: it or the machine waits for a promise that never settles",
+      "the workload did not end: it or the state machine waits for a promise that never settles",
     );
   });
 
   test("a failed propose that is not awaited is reported as such", async () => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload: ({ propose }) => void propose(Buffer.from("a")),
     });
     expect(property).toBe("no-uncaught-error");
@@ -482,12 +494,12 @@ describe("simulate with checks of the user", () => {
   });
 
   test.each(["query", "apply"] as const)(
-    "the hint for a %s that never settles asks for timers and I/O in the machine",
+    "the hint for a %s that never settles asks for timers and I/O in the state machine",
     async (method) => {
-      const machine = (): Tally =>
+      const stateMachine = (): Tally =>
         Object.assign(new Tally(), { [method]: () => new Promise(() => undefined) });
-      const { message } = await violationOf({ ...SHORT, machine, workload, members: 1 });
-      expect(message).toContain("hint:   look for a timer or I/O in the machine");
+      const { message } = await violationOf({ ...SHORT, stateMachine, workload, members: 1 });
+      expect(message).toContain("hint:   look for a timer or I/O in the state machine");
     },
   );
 
@@ -525,7 +537,7 @@ describe("simulate with checks of the user", () => {
   ])("an endless loop %s is reported", async (_, endless) => {
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload: endless,
       callsPerSecond: 1,
       members: 1,
@@ -538,7 +550,12 @@ describe("simulate with checks of the user", () => {
 
 describe("simulate refuses useless tests", () => {
   test("a workload that never proposes or reads is refused", async () => {
-    const options = { ...SHORT, machine: () => new Tally(), workload: () => undefined, runs: 2 };
+    const options = {
+      ...SHORT,
+      stateMachine: () => new Tally(),
+      workload: () => undefined,
+      runs: 2,
+    };
     expect((await violationOf(options)).property).toBe("effect");
   });
 
@@ -546,7 +563,7 @@ describe("simulate refuses useless tests", () => {
     let calls = 0;
     const { property, message } = await violationOf({
       ...SHORT,
-      machine: () => new Tally(),
+      stateMachine: () => new Tally(),
       workload: async ({ propose, sleep }) => {
         calls += 1;
         await sleep(calls < 50 ? 0 : 1);
@@ -562,7 +579,7 @@ describe("simulate refuses useless tests", () => {
 });
 
 test("simulate runs 20 seeds unless there is another number or a seed", () => {
-  const options = { machine: () => new Tally(), workload: () => undefined };
+  const options = { stateMachine: () => new Tally(), workload: () => undefined };
   expect(settingsOf(options, undefined)).toMatchObject({ runs: 20, firstSeed: 1 });
   expect(settingsOf({ ...options, seed: 7 }, undefined)).toMatchObject({ runs: 1, firstSeed: 7 });
 });
@@ -572,7 +589,7 @@ describe("QUORATE_SEED", () => {
 
   test("the environment variable QUORATE_SEED overrides the seed", async () => {
     vi.stubEnv("QUORATE_SEED", "7");
-    const options = { ...SHORT, machine: () => new Tally(), workload, runs: 50 };
+    const options = { ...SHORT, stateMachine: () => new Tally(), workload, runs: 50 };
     expect(await simulate(options)).toMatchObject({ seed: 7, runs: 1 });
     vi.stubEnv("QUORATE_SEED", "seven");
     await expect(simulate(options)).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
@@ -580,22 +597,22 @@ describe("QUORATE_SEED", () => {
 });
 
 test("missing, unknown, mistyped and out-of-range options of simulate are refused by name", async () => {
-  const valid = { machine: () => new Tally(), workload };
+  const valid = { stateMachine: () => new Tally(), workload };
   const cases: readonly (readonly [options: unknown, text: RegExp])[] = [
     [undefined, /options must be an object, not undefined/],
     [{}, /^workload must be a function, not undefined/],
     [
-      { machine: undefined },
-      /machine must be a function, not undefined; workload must be a function, not undefined/,
+      { stateMachine: undefined },
+      /stateMachine must be a function, not undefined; workload must be a function, not undefined/,
     ],
-    [{ ...valid, machine: new Tally() }, /machine must be a function, not Tally/],
+    [{ ...valid, stateMachine: new Tally() }, /stateMachine must be a function, not Tally/],
     [
-      { ...valid, machine: () => ({}) },
-      /the result of machine\(\) must be an object with the methods apply/,
+      { ...valid, stateMachine: () => ({}) },
+      /the result of stateMachine\(\) must be an object with the methods apply/,
     ],
     [
-      { ...valid, machine: () => withClients(new Tally()).stateMachine },
-      /machine\(\) must return the state machine itself, without withClients/,
+      { ...valid, stateMachine: () => withClients(new Tally()).stateMachine },
+      /stateMachine\(\) must return the state machine itself, without withClients/,
     ],
     [{ ...valid, runs: 0 }, /runs must be a whole number from 1 to 1000000, not 0/],
     [{ ...valid, seed: -1 }, /seed must be/],
@@ -604,7 +621,7 @@ test("missing, unknown, mistyped and out-of-range options of simulate are refuse
     [{ ...valid, durationMs: 0.5 }, /durationMs must be/],
     [{ ...valid, profile: "wild" }, /profile must be "default" or "calm" or .*, not "wild"/],
     [{ ...valid, digest: 5 }, /digest must be a function, not 5/],
-    [{ ...valid, invariants: [] }, /invariants is not an option: there are machine, workload/],
+    [{ ...valid, invariants: [] }, /invariants is not an option: there are stateMachine, workload/],
   ];
   for (const [options, text] of cases) {
     const refused = simulate(options as SimulateOptions<Tally>);

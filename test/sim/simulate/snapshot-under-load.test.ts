@@ -20,7 +20,7 @@ function logOfCommands(bytes = 1): GoldenLog {
   return golden;
 }
 
-/** A machine whose snapshot has `steps` empty chunks. `taken` is the number of those that were requested. */
+/** A state machine whose snapshot has `steps` empty chunks. `taken` is the number of those that were requested. */
 class Steps implements StateMachine {
   taken = 0;
   /** The commands that were applied after each step. */

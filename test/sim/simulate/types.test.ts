@@ -25,7 +25,7 @@ const v2 = defineState({
 
 type States = { cents: number } | { euros: number };
 
-/** A workload as in the file of `quorate bench --machine`. */
+/** A workload as in the file of `quorate bench --state-machine`. */
 async function workload({ propose, read, random }: DefinitionClient<typeof v2>) {
   expectTypeOf(await propose("parse", `${random.below(9)}`)).toEqualTypeOf<number[]>();
   expectTypeOf(await propose("old")).toEqualTypeOf<boolean>();
@@ -42,9 +42,9 @@ async function workload({ propose, read, random }: DefinitionClient<typeof v2>) 
 
 test("simulate has the types of a definition from defineState", () => {
   expect(async () => {
-    await simulate({ machine: v2, workload, changed: ["sell"] });
+    await simulate({ stateMachine: v2, workload, changed: ["sell"] });
     await simulate({
-      machine: v2,
+      stateMachine: v2,
       model: () => ({ sold: 0 }),
       async workload({ propose, model }) {
         expectTypeOf(await propose("parse", "1")).toEqualTypeOf<number[]>();
@@ -53,17 +53,17 @@ test("simulate has the types of a definition from defineState", () => {
         // @ts-expect-error The input has another type.
         await propose("sell", "1");
       },
-      invariant: ({ machine }) => expectTypeOf(machine.query()).toEqualTypeOf<States>(),
+      invariant: ({ stateMachine }) => expectTypeOf(stateMachine.query()).toEqualTypeOf<States>(),
     });
     // @ts-expect-error Only the new version has this name.
-    await simulate({ machine: v2, workload, changed: ["parse"] });
+    await simulate({ stateMachine: v2, workload, changed: ["parse"] });
   }).toBeDefined();
 });
 
 test("simulate has the types of an inline definition", () => {
   expect(async () => {
     await simulate({
-      machine: {
+      stateMachine: {
         name: "till",
         version: 2,
         previous: v1,
@@ -83,11 +83,11 @@ test("simulate has the types of an inline definition", () => {
         // @ts-expect-error The input has another type.
         await propose("tip", "1");
       },
-      invariant: ({ machine }) => expectTypeOf(machine.query()).toEqualTypeOf<States>(),
+      invariant: ({ stateMachine }) => expectTypeOf(stateMachine.query()).toEqualTypeOf<States>(),
     });
     await simulate({
       // @ts-expect-error A name keeps the type of its input.
-      machine: { ...v2, commands: { sell: (_state: object, _text: string) => undefined } },
+      stateMachine: { ...v2, commands: { sell: (_state: object, _text: string) => undefined } },
       workload: () => undefined,
     });
   }).toBeDefined();
@@ -95,18 +95,18 @@ test("simulate has the types of an inline definition", () => {
 
 test("scenario has the types of a definition, and after a restart those of the next one", () => {
   expect(async () => {
-    await scenario({ machine: v1 }, async (cluster) => {
+    await scenario({ stateMachine: v1 }, async (cluster) => {
       const member = await cluster.leader();
       expectTypeOf(await member.propose("old")).toEqualTypeOf<boolean>();
       // @ts-expect-error Only the next version has this name.
       await member.propose("parse", "1");
-      const leader = await (await cluster.restart(member, { machine: v2 })).leader();
+      const leader = await (await cluster.restart(member, { stateMachine: v2 })).leader();
       expectTypeOf(await leader.propose("parse", "1")).toEqualTypeOf<number[]>();
       expectTypeOf(await leader.read()).toEqualTypeOf<States>();
     });
     await scenario(
       {
-        machine: {
+        stateMachine: {
           name: "tags",
           initial: { tags: new Set<string>() },
           commands: {

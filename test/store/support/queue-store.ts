@@ -69,7 +69,7 @@ export class QueueStore {
   async pass(durationMs: number, limit: number = 1_000_000): Promise<void> {
     this.store.time += durationMs;
     const applied = this.store.apply({ type: "tick", limit });
-    // If very much expires, the machine pauses.
+    // If very much expires, the state machine pauses.
     await this.clock.settle();
     await applied;
   }

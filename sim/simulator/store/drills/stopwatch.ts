@@ -147,7 +147,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
           lab.simulation.network.link(lab.leader.slot, slot).filter(["AppendEntries"]);
       }),
   },
-  "stuck-machine": {
+  "stuck-state-machine": {
     subject: "the time until a leader with a stuck state machine hands over",
     maxMs: 4 * ELECTION_TIMEOUT_MS + WORK_MS,
     measure: (lab) => stepsDown(lab, () => (lab.leader.applyUs = 1000 * MAX_ROUND_MS)),

@@ -60,7 +60,7 @@ interface Taking {
 }
 
 /**
- * Yields the state at `index` in chunks. The machine must be idle when the first chunk is requested, because it captures its state then.
+ * Yields the state at `index` in chunks. The state machine must be idle when the first chunk is requested, because it captures its state then.
  * Later commands are applied while the other chunks are read.
  *
  * Ends early when `isWanted` returns false, so the caller must check that before it uses a chunk. An
@@ -271,7 +271,7 @@ export class SnapshotTaker {
     return (doubt ?? unserializable) === undefined;
   }
 
-  /** Whether a snapshot is due that waits for no other member: it is forced, the disk is short, or the machine asks for it. */
+  /** Whether a snapshot is due that waits for no other member: it is forced, the disk is short, or the state machine asks for it. */
   #isUrgent(): boolean {
     const { index } = this.#taken;
     if (this.isForced || this.#savesSpace(this.#marks.end.index - index)) return true;

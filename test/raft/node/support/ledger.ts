@@ -11,7 +11,7 @@ import { numberCodec, TestDisk } from "../../tables/support.ts";
 interface LedgerOptions extends Omit<ClusterOptions, "node"> {
   readonly inMemory?: boolean;
   readonly node?: JournalOptions;
-  /** Changes the machine of a member. */
+  /** Changes the state machine of a member. */
   readonly change?: (machine: Ledger, id: string) => Ledger;
 }
 

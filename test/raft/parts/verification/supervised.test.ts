@@ -1,4 +1,4 @@
-/** Members with the machine of a definition: cheap comparisons, readiness, and the snapshot at a stop. */
+/** Members with the state machine of a definition: cheap comparisons, readiness, and the snapshot at a stop. */
 
 import { describe, expect, test } from "vitest";
 import { pause } from "../../../../src/raft/util/scope.ts";

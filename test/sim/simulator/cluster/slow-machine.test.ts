@@ -22,7 +22,7 @@ function machineOf(seen: number[]): StateMachine<number, undefined, readonly num
 
 const command = (index: number) => ({ index, term: 1, time: 0, payload: new Uint8Array() });
 
-test("a slowed machine applies commands only after the delay", async () => {
+test("a slowed state machine applies commands only after the delay", async () => {
   const waiting: (() => void)[] = [];
   const machine = slowed(machineOf([]), () => (run) => void waiting.push(run));
   const results = machine.apply([command(1), command(2)]);

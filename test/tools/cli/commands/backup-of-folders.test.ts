@@ -116,7 +116,7 @@ test("a backup is refused if the folder has no data, and creates nothing there",
   expect(readdirSync(folder)).toEqual([]);
 });
 
-test("the folder of another state machine is saved without that machine", async () => {
+test("the folder of another state machine is saved without its code", async () => {
   const { file, save } = await survivor("counter");
 
   await save();

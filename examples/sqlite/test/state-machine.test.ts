@@ -9,8 +9,8 @@ import Database from "better-sqlite3";
 import type { DurableState } from "quorate/raft";
 import { durableStateConformance, stateMachineConformance } from "quorate/testing";
 import { bank } from "../bank.ts";
-import { encodeCommand, SqliteMachine } from "../machine.ts";
-import type { Args } from "../machine.ts";
+import { encodeCommand, SqliteStateMachine } from "../state-machine.ts";
+import type { Args } from "../state-machine.ts";
 import type { Version } from "../versions.ts";
 import { newFolder } from "./support.ts";
 
@@ -18,10 +18,10 @@ const STAMP = { now: Date.UTC(2030, 0, 2, 3, 4, 5), seed: "s" };
 const LAST_ROWID = "9223372036854775807";
 
 const fixture = {
-  create: () => new SqliteMachine(newFolder(), bank),
+  create: () => new SqliteStateMachine(newFolder(), bank),
   async createPlace() {
     const folder = newFolder();
-    return { create: () => new SqliteMachine(folder, bank), dispose: async () => {} };
+    return { create: () => new SqliteStateMachine(folder, bank), dispose: async () => {} };
   },
   commands: (seed: number) =>
     Array.from({ length: 30 }, (_, n) => {
@@ -45,7 +45,7 @@ const fixture = {
 for (const { name, run } of [...stateMachineConformance(fixture, 2), ...durableStateConformance(fixture, 2)]) test(name, run);
 
 async function open(t: TestContext, versions: readonly Version[], folder = newFolder()) {
-  const machine = new SqliteMachine(folder, versions);
+  const machine = new SqliteStateMachine(folder, versions);
   const index = await machine.durable.open("store");
   t.after(() => machine.durable.close());
   const apply = (payload: Uint8Array) => machine.apply([{ index: 1, term: 1, time: 0, payload }])[0];
@@ -127,7 +127,7 @@ test("the start refuses SQL that undoes earlier commands, fails a flush or depen
       (what) => `SELECT ${what}`,
     ),
   ];
-  const start = (version: Version) => () => new SqliteMachine("unused", [...withTable("v PRIMARY KEY"), version]);
+  const start = (version: Version) => () => new SqliteStateMachine("unused", [...withTable("v PRIMARY KEY"), version]);
   for (const sql of migrations) {
     assert.throws(start({ migration: [sql] }), /is refused/, sql);
     assert.throws(start({ migration: [], transactions: { it: [sql] } }), /is refused|only a migration/, sql);
@@ -250,7 +250,7 @@ test("a migration that drops no table deletes with the cascade, as a transaction
 });
 
 test("the start refuses a rebuild that would run a cascade, or leave a reference to a dropped table", () => {
-  const start = (...migration: string[]) => new SqliteMachine("unused", withParent("CASCADE", ...migration));
+  const start = (...migration: string[]) => new SqliteStateMachine("unused", withParent("CASCADE", ...migration));
   const copy = "CREATE TABLE copy AS SELECT * FROM p";
   const create = "CREATE TABLE p (id INTEGER PRIMARY KEY)";
   assert.throws(() => start(copy, "DELETE FROM p", "INSERT INTO p SELECT * FROM copy", "DROP TABLE copy"), /action of a foreign key/);

@@ -28,7 +28,7 @@ const SAME_EVERYWHERE = /^SQLITE_(CONSTRAINT|ERROR|MISMATCH|TOOBIG|RANGE|FULL)/;
 const MAX_DATE = 253_402_300_800_000;
 const MIGRATION_RETRY_MS = 10_000;
 
-export class SqliteMachine implements StateMachine<Result, Call, Result> {
+export class SqliteStateMachine implements StateMachine<Result, Call, Result> {
   readonly name = "sqlite";
   readonly formatVersion: number;
   readonly durable: SqliteState;
