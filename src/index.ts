@@ -16,7 +16,7 @@ export const replicate = (async (options: raft.ReplicateOptions): Promise<unknow
   if ((process as { turbopack?: boolean }).turbopack || typeof __webpack_require__ === "function") {
     throw notInBundle("replicate");
   } else {
-    return (await import("./raft/service/replica.ts")).startReplica(options);
+    return (await import("./raft/replicate/replica.ts")).startReplica(options);
   }
 }) as typeof raft.replicate;
 

@@ -232,8 +232,8 @@ test("the source code has no import cycles @slow", () => {
   expect(unitsInCycles(["src", "sim", "bench"].flatMap(sourcesIn), (path) => path)).toEqual([]);
 });
 
-test("the imports in raft/node and raft/parts run one way, also if each of their folders counts as one file", () => {
-  const sources = ["src/raft/node", "src/raft/parts"].flatMap(sourcesIn);
+test("the imports in raft/node and raft/cluster run one way, also if each of their folders counts as one file", () => {
+  const sources = ["src/raft/node", "src/raft/cluster"].flatMap(sourcesIn);
   const cycles = unitsInCycles(sources, (path) => path.split("/", 4).join("/"));
   expect(cycles).toEqual([]);
 });

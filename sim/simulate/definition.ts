@@ -2,8 +2,8 @@
 
 import { isRaftError } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
-import { resultFrom } from "../../src/raft/json/commands.ts";
-import { definitionRules, REQUIRED, versionsOf } from "../../src/raft/json/definition.ts";
+import { resultFrom } from "../../src/raft/definition/commands.ts";
+import { definitionRules, REQUIRED, versionsOf } from "../../src/raft/definition/definition.ts";
 import type {
   AllCommands,
   AnyDefinition,
@@ -11,8 +11,8 @@ import type {
   CommandInfo,
   CommandsOf,
   StatesOf,
-} from "../../src/raft/json/definition.ts";
-import { stateMachineOf } from "../../src/raft/json/json-state.ts";
+} from "../../src/raft/definition/definition.ts";
+import { stateMachineOf } from "../../src/raft/definition/json-state.ts";
 import { callRules, checkOptions, group } from "../../src/raft/util/check-options.ts";
 import { isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";
 import { isKept, NamedCall, type DefinitionCalls } from "./operation.ts";

@@ -1,14 +1,14 @@
 /** The requests of a simulated client, and functions that format and copy their values. */
 
 import { inspect } from "node:util";
-import { commandFrom, isCommandName, MARK } from "../../src/raft/json/commands.ts";
+import { commandFrom, isCommandName, MARK } from "../../src/raft/definition/commands.ts";
 import type {
   AnyDefinition,
   CallArguments,
   CommandInfo,
   CommandResult,
-} from "../../src/raft/json/definition.ts";
-import { copyOf, toText, type DeepReadonly } from "../../src/raft/json/values.ts";
+} from "../../src/raft/definition/definition.ts";
+import { copyOf, toText, type DeepReadonly } from "../../src/raft/definition/values.ts";
 import type { NodeReadOptions } from "../../src/raft/node/call.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
 

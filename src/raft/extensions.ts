@@ -47,13 +47,13 @@ export { recordsInSnapshot } from "./tables/records.ts";
 export type { StoreReader } from "./tables/records.ts";
 
 // The steps with which `replicate` runs a member in a service.
-export { STATE, verifyFormat } from "./service/data-folder.ts";
-export { withIdentity } from "./service/identity.ts";
-export { keepMemberInfo, logStart, SharedFolder } from "./service/member-info.ts";
-export type { MemberInfo } from "./service/member-info.ts";
-export { limitOfClose, serviceSettingsOf } from "./service/options.ts";
-export type { ServiceSettings } from "./service/options.ts";
-export { prepareFolder } from "./service/prepare-folder.ts";
+export { STATE, verifyFormat } from "./replicate/data-folder.ts";
+export { withIdentity } from "./replicate/identity.ts";
+export { keepMemberInfo, logStart, SharedFolder } from "./replicate/member-info.ts";
+export type { MemberInfo } from "./replicate/member-info.ts";
+export { limitOfClose, serviceSettingsOf } from "./replicate/options.ts";
+export type { ServiceSettings } from "./replicate/options.ts";
+export { prepareFolder } from "./replicate/prepare-folder.ts";
 export { Security } from "./transport/authentication.ts";
 
 // Random numbers that a test can repeat.

@@ -14,8 +14,8 @@ export type {
 } from "./errors.ts";
 export { systemClock } from "./interfaces/clock.ts";
 export type { Clock, Timer } from "./interfaces/clock.ts";
-export { jsonState } from "./json/json-state.ts";
-export type { DeepReadonly } from "./json/values.ts";
+export { jsonState } from "./definition/json-state.ts";
+export type { DeepReadonly } from "./definition/values.ts";
 export type { Logger } from "./interfaces/logger.ts";
 export type {
   MemberChange,
@@ -73,15 +73,20 @@ export type { NodeOptions, RepairOptions } from "./node/node.ts";
 export type { NodeLimits, SnapshotPolicy } from "./node/options.ts";
 export type { Discover } from "./interfaces/transport.ts";
 export type { Diagnostics, NodeStatus } from "./node/status.ts";
-export { jsonCommand } from "./json/commands.ts";
-export type { JsonCommand } from "./json/commands.ts";
-export { defineState } from "./json/definition.ts";
-export type { CallArguments, CommandInfo, CommandResult, Definition } from "./json/definition.ts";
+export { jsonCommand } from "./definition/commands.ts";
+export type { JsonCommand } from "./definition/commands.ts";
+export { defineState } from "./definition/definition.ts";
+export type {
+  CallArguments,
+  CommandInfo,
+  CommandResult,
+  Definition,
+} from "./definition/definition.ts";
 export { isRefusal, Refusal } from "./util/refusal.ts";
 export type { StandardSchema } from "./util/schemas.ts";
-export type { ReplicateOptions, ServiceOptions } from "./service/options.ts";
-export { replicate } from "./service/replicate.ts";
-export type { Replica, Replicated } from "./service/replicate.ts";
+export type { ReplicateOptions, ServiceOptions } from "./replicate/options.ts";
+export { replicate } from "./replicate/replicate.ts";
+export type { Replica, Replicated } from "./replicate/replicate.ts";
 export { fileStorage } from "./storage/file-storage.ts";
 export type { FileStorageOptions } from "./storage/file-storage.ts";
 export { keyValueStorage } from "./storage/key-value.ts";

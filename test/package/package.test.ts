@@ -163,7 +163,7 @@ describe("the code that a program loads", () => {
     "native code": /\.node$/,
     simulator: /^dist\/sim\//,
     benchmark: /^dist\/bench\//,
-    library: /^dist\/src\/raft\/(core|node|parts|storage|tables)\//,
+    library: /^dist\/src\/raft\/(core|node|cluster|storage|tables)\//,
     member: /^dist\/src\/(raft\/server|store\/(member|state|metrics|embed\/member))/,
     "two-phase commit": /^dist\/src\/store\/two-phase\//,
     adapters: /^dist\/src\/store\/adapters\//,

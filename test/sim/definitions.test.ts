@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { generate } from "../../sim/simulator/profiles/generate.ts";
 import { runProfile } from "../../sim/simulator/profiles/run.ts";
-import { Machine } from "../../src/raft/json/machine.ts";
+import { Machine } from "../../src/raft/definition/machine.ts";
 
 test("seeds with exceptions and a switch violate no property @slow", async () => {
   const errors = new Set<string | undefined>();

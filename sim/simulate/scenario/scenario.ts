@@ -3,8 +3,12 @@
 import { nextConfiguration } from "../../../src/raft/core/membership.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import type { AllCommands, AnyDefinition, StatesOf } from "../../../src/raft/json/definition.ts";
-import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
+import type {
+  AllCommands,
+  AnyDefinition,
+  StatesOf,
+} from "../../../src/raft/definition/definition.ts";
+import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
 import type { RaftTuning, SnapshotPolicy } from "../../../src/raft/node/options.ts";
 import {
   anyFunction,

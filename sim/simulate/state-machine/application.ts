@@ -15,10 +15,10 @@ import type {
 } from "../../simulator/cluster/application.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import { ClientChecks } from "./client-checks.ts";
-import { MARK } from "../../../src/raft/json/commands.ts";
-import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
-import type { Machine } from "../../../src/raft/json/machine.ts";
-import { copyOf } from "../../../src/raft/json/values.ts";
+import { MARK } from "../../../src/raft/definition/commands.ts";
+import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
+import type { Machine } from "../../../src/raft/definition/machine.ts";
+import { copyOf } from "../../../src/raft/definition/values.ts";
 import { codeFor } from "../../simulator/cluster/rollout.ts";
 import { definitionWorkload } from "../definition.ts";
 import { DefinitionChecks, innerOf } from "./definition-checks.ts";

@@ -2,11 +2,11 @@
 
 import { inspect } from "node:util";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
-import { describeThrown } from "../../../src/raft/json/commands.ts";
-import type { AnyDefinition, AnyRun, Version } from "../../../src/raft/json/definition.ts";
-import { HeldState } from "../../../src/raft/json/held-state.ts";
-import type { Machine } from "../../../src/raft/json/machine.ts";
-import { toText } from "../../../src/raft/json/values.ts";
+import { describeThrown } from "../../../src/raft/definition/commands.ts";
+import type { AnyDefinition, AnyRun, Version } from "../../../src/raft/definition/definition.ts";
+import { HeldState } from "../../../src/raft/definition/held-state.ts";
+import type { Machine } from "../../../src/raft/definition/machine.ts";
+import { toText } from "../../../src/raft/definition/values.ts";
 import { format } from "../../../src/raft/util/check-options.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { callText, IN_FULL, NamedCall, requestText } from "../operation.ts";

@@ -15,7 +15,7 @@ import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts
 import type { Ghost, NodeView } from "../../simulator/safety/ghost.ts";
 import { checkCommitted } from "../../simulator/safety/applied.ts";
 import { innerOf, stateText } from "./definition-checks.ts";
-import { fromText } from "../../../src/raft/json/values.ts";
+import { fromText } from "../../../src/raft/definition/values.ts";
 import { isObject } from "../../../src/raft/util/check-options.ts";
 import { differenceText, pathDifference } from "../difference.ts";
 import { digestOf } from "./digest.ts";

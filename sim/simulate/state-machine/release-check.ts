@@ -7,10 +7,14 @@
 
 import { inspect } from "node:util";
 import { deserialize, serialize } from "node:v8";
-import { describeThrown, lineOf } from "../../../src/raft/json/commands.ts";
-import { fieldsOf, upgraded, versionOf } from "../../../src/raft/json/definition.ts";
-import type { AnyDefinition, CommandInfo, Version } from "../../../src/raft/json/definition.ts";
-import { copyOf, kindOf, stepOf } from "../../../src/raft/json/values.ts";
+import { describeThrown, lineOf } from "../../../src/raft/definition/commands.ts";
+import { fieldsOf, upgraded, versionOf } from "../../../src/raft/definition/definition.ts";
+import type {
+  AnyDefinition,
+  CommandInfo,
+  Version,
+} from "../../../src/raft/definition/definition.ts";
+import { copyOf, kindOf, stepOf } from "../../../src/raft/definition/values.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { differenceText } from "../difference.ts";

@@ -14,7 +14,7 @@ import {
 } from "../../../src/raft/core/membership.ts";
 import type { Configuration, Member, NodeId } from "../../../src/raft/core/types.ts";
 import { isRaftError, messageOf } from "../../../src/raft/errors.ts";
-import { idOf as memberId } from "../../../src/raft/parts/peer-addresses.ts";
+import { idOf as memberId } from "../../../src/raft/cluster/peer-addresses.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import type { SimDisk } from "../disk/disk.ts";

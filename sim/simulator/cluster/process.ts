@@ -10,7 +10,7 @@ import { USAGE } from "../disk/device.ts";
 import { withOptionsOfStart } from "../schedule/different-options.ts";
 import { limitsOf, measuresDisks } from "../schedule/limits.ts";
 import { idOf, type Limits, type Schedule } from "../schedule/schedule.ts";
-import { idOf as memberId } from "../../../src/raft/parts/peer-addresses.ts";
+import { idOf as memberId } from "../../../src/raft/cluster/peer-addresses.ts";
 import { RaftNode, type NodeOptions } from "../../../src/raft/node/node.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import type { LogIndex, SnapshotMeta } from "../../../src/raft/core/types.ts";

@@ -3,8 +3,8 @@
  * It also keeps the last large commands, so that some snapshots have several chunks.
  */
 
-import { lineOf, MARK, resultFrom } from "../../../src/raft/json/commands.ts";
-import { jsonState } from "../../../src/raft/json/json-state.ts";
+import { lineOf, MARK, resultFrom } from "../../../src/raft/definition/commands.ts";
+import { jsonState } from "../../../src/raft/definition/json-state.ts";
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";

@@ -8,8 +8,8 @@
  */
 
 import { isRaftError } from "../../../src/raft/errors.ts";
-import type { AnyDefinition, AnyRun } from "../../../src/raft/json/definition.ts";
-import type { Machine } from "../../../src/raft/json/machine.ts";
+import type { AnyDefinition, AnyRun } from "../../../src/raft/definition/definition.ts";
+import type { Machine } from "../../../src/raft/definition/machine.ts";
 import { isRefusal, Refusal } from "../../../src/raft/util/refusal.ts";
 import type {
   Application,

@@ -3,7 +3,7 @@
  * the order of the commands from the members, and knows nothing of their encodings, batches and snapshots.
  */
 
-import type { CommandInfo } from "../../../src/raft/json/definition.ts";
+import type { CommandInfo } from "../../../src/raft/definition/definition.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { describeValue, differenceOf, setField } from "../util/values.ts";
 import { copied, countOf, describeState, EXPIRY, isThawed, parsed } from "./program.ts";

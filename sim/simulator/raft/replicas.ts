@@ -3,12 +3,12 @@
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { withClients } from "../../../src/raft/client/index.ts";
-import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
-import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
-import type { Machine } from "../../../src/raft/json/machine.ts";
+import type { AnyDefinition } from "../../../src/raft/definition/definition.ts";
+import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
+import type { Machine } from "../../../src/raft/definition/machine.ts";
 import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
-import { DefinitionCalls, MemberCalls } from "../../../src/raft/service/calls.ts";
+import { DefinitionCalls, MemberCalls } from "../../../src/raft/replicate/calls.ts";
 import type {
   ApplicationMember,
   FinalCall,

@@ -11,7 +11,7 @@ import type { AppendEntries } from "../../../src/raft/core/message.ts";
 import type { EntryId, NodeId, Term } from "../../../src/raft/core/types.ts";
 import type { BootstrapMessage, PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { Verification } from "../../../src/raft/interfaces/verification.ts";
-import { describeVerification } from "../../../src/raft/parts/verification/verdict.ts";
+import { describeVerification } from "../../../src/raft/cluster/verification/verdict.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { idText, sameEntry, type Ghost, type NodeView } from "./ghost.ts";
 import { Refusals } from "./refusals.ts";

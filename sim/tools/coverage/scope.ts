@@ -29,14 +29,14 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "index.ts",
     "store/embed/",
     "raft/extensions.ts",
-    "raft/service/data-folder.ts",
-    "raft/service/identity.ts",
-    "raft/service/member-info.ts",
-    "raft/service/options.ts",
-    "raft/service/prepare-folder.ts",
-    "raft/service/replica",
-    "raft/service/storage-watch.ts",
-    "raft/service/version-file.ts",
+    "raft/replicate/data-folder.ts",
+    "raft/replicate/identity.ts",
+    "raft/replicate/member-info.ts",
+    "raft/replicate/options.ts",
+    "raft/replicate/prepare-folder.ts",
+    "raft/replicate/replica",
+    "raft/replicate/storage-watch.ts",
+    "raft/replicate/version-file.ts",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
     "raft/util/process-memory.ts",
@@ -77,11 +77,11 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
   "only runs after a broken invariant": `
     raft/core/assert: InvariantViolation, unreachable; store/state/store: broadcast, finish-call;`,
   "only checks options, or reports a wrong option or installation": `
-    raft/core/options: format; raft/errors: cannotLoad, notInBundle; raft/json/definition: previous;
+    raft/core/options: format; raft/errors: cannotLoad, notInBundle; raft/definition/definition: previous;
     raft/node/node: close; raft/node/options: nameIn; raft/storage/checks: alreadyOpened;
     store/protocol/cron-fields: problemWith; store/protocol/indexes: tooManyValues;`,
   "only gives types, or completes an interface": `
-    raft/client/member-client: close; raft/json/definition: defineState; store/member/state-machine: apply;`,
+    raft/client/member-client: close; raft/definition/definition: defineState; store/member/state-machine: apply;`,
   "only the model checker, `simulate`, tests or users of `quorate/core` call it": `
     raft/core/log: storedStateOf; raft/core/raft: clone; raft/core/state: clone; raft/node/node: submit;
     raft/node/snapshots/taker: get size; raft/util/scope: renew;`,
@@ -111,8 +111,8 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/member/modules/time-limit: get paused, checkAsync, error;`,
   "no generator yet: a cluster from a backup or from older copies of the data": `
     raft/client/known-cluster: onOtherTimeline; raft/client/member-client: bootstrap, upload; raft/core/snapshot: onBootstrapFrom;
-    raft/node/failures: adviceOn; raft/node/node: isBackup; raft/parts/bootstrap: withBackup;
-    raft/parts/discovery/discovery: #bootstrapFrom, #stage, #untilFilled; raft/server/backup-receiver: add, noUpload;
+    raft/node/failures: adviceOn; raft/node/node: isBackup; raft/cluster/bootstrap: withBackup;
+    raft/cluster/discovery/discovery: #bootstrapFrom, #stage, #untilFilled; raft/server/backup-receiver: add, noUpload;
     raft/server/served-connection: #receiveBackup; store/two-phase/abandoned-transactions: #examine;
     store/two-phase/records: adopt;`,
   "no generator yet: these kinds of damage, and repairs that overlap or are interrupted": `
@@ -128,7 +128,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/member/releases/rollout: #isInvalidRow; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
   "no generator yet: a storage on a key-value database, and some rare calls and errors": `
     raft/storage/key-value: *; raft/client/operation: unbatch; raft/node/backup-log: logChanged;
-    raft/parts/discovery/discovery: resolve; raft/server/with-clients: attributed; raft/util/scope: errorWith;
+    raft/cluster/discovery/discovery: resolve; raft/server/with-clients: attributed; raft/util/scope: errorWith;
     store/client/jobs/worker: #refuse, #sendApart; store/member/jobs/warnings: #countDropped;
     store/member/modules/recorded-effects: has; store/two-phase/abandoned-transactions: late;`,
 };

@@ -23,7 +23,7 @@ import type {
 } from "../interfaces/results.ts";
 import { resultFor, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
-import type { MachineOf } from "../json/json-state.ts";
+import type { MachineOf } from "../definition/json-state.ts";
 import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";

@@ -11,14 +11,14 @@ import { isPromise } from "../util/promises.ts";
 import type { EntryRange, Storage } from "../interfaces/storage.ts";
 import { applyError, storageError } from "./failures.ts";
 import { restoreBackup } from "./backup-log.ts";
-import { logBytesOf } from "../parts/first-snapshot.ts";
+import { logBytesOf } from "../cluster/first-snapshot.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { Progress, type ReceivedState } from "./snapshots/incoming.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import { storedChunks } from "./snapshots/stored.ts";
 import type { Settings } from "./options.ts";
-import type { Host } from "../parts/part.ts";
-import type { Parts } from "../parts/parts.ts";
+import type { Host } from "../cluster/part.ts";
+import type { Parts } from "../cluster/parts.ts";
 
 /** Memory limit of an apply task, as a multiple of `maxApplyBytes`. The task ends early at the limit: small commands can have large results. */
 const GROWTH = 16;

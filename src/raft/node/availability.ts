@@ -12,8 +12,8 @@ import { refusalError } from "./proposals.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Damage, Repairs } from "./repair.ts";
 import type { Settings } from "./options.ts";
-import type { Host } from "../parts/part.ts";
-import type { Parts } from "../parts/parts.ts";
+import type { Host } from "../cluster/part.ts";
+import type { Parts } from "../cluster/parts.ts";
 
 /** The rest of the node, as far as it can keep the member from serving. */
 interface AvailabilityHost extends Pick<Host, "state" | "report"> {

@@ -14,7 +14,7 @@ import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES, type Storage } from "../interfaces/storage.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
-import { logBytesOf } from "../parts/first-snapshot.ts";
+import { logBytesOf } from "../cluster/first-snapshot.ts";
 import type { Settings } from "./options.ts";
 import { storedChunks } from "./snapshots/stored.ts";
 

@@ -9,7 +9,7 @@ import { entriesAfter, withEntries } from "./backup-log.ts";
 import { bytesOf } from "./snapshots/taker.ts";
 import { inChunks } from "../interfaces/storage.ts";
 import type { Settings } from "./options.ts";
-import type { Host } from "../parts/part.ts";
+import type { Host } from "../cluster/part.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 
 /** The rest of the node, as far as a backup needs it. */

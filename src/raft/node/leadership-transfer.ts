@@ -15,7 +15,7 @@ import type { Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import { Scope, withUnknownOutcome } from "../util/scope.ts";
 import type { Supervised } from "../interfaces/extension.ts";
-import { isMajority } from "../parts/verification/verdict.ts";
+import { isMajority } from "../cluster/verification/verdict.ts";
 
 /** Election timeouts for which a member that stops waits for its comparison, and for its snapshot to begin. */
 const STOP_TIMEOUTS = { comparison: 4, snapshot: 60 };

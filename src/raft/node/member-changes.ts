@@ -45,7 +45,7 @@ import {
   describeObstacle,
   introductionOf,
   otherStateMachine,
-} from "../parts/peer-addresses.ts";
+} from "../cluster/peer-addresses.ts";
 import type { AnyDriver } from "./driver.ts";
 import type { Settings } from "./options.ts";
 import { refusalError } from "./proposals.ts";

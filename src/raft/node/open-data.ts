@@ -5,10 +5,10 @@ import type { LogIndex, StoredState } from "../core/types.ts";
 import type { DurableState } from "../interfaces/state-machine.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 import { storageError } from "./failures.ts";
-import { refuseForeignState } from "../parts/bootstrap.ts";
-import { idOf } from "../parts/peer-addresses.ts";
+import { refuseForeignState } from "../cluster/bootstrap.ts";
+import { idOf } from "../cluster/peer-addresses.ts";
 import type { Settings } from "./options.ts";
-import { VERIFIER_KEY } from "../parts/verification/verifier.ts";
+import { VERIFIER_KEY } from "../cluster/verification/verifier.ts";
 
 /** The data that a member has found at its start. */
 export interface OpenedMember extends OpenedStorage {

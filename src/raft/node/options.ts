@@ -33,7 +33,7 @@ import type { Logger } from "../interfaces/logger.ts";
 import { UNNAMED, type LeaderTask, type StateMachine } from "../interfaces/state-machine.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 import { BOUNDS, type Bounds } from "../util/bounds.ts";
-import type { PartSettings } from "../parts/part.ts";
+import type { PartSettings } from "../cluster/part.ts";
 
 /**
  * When to take a snapshot, and how much of the log to keep for slow followers. After a snapshot of more than 1 MiB, the log must also grow

@@ -16,14 +16,14 @@ import { bytesOf } from "./snapshots/taker.ts";
 import { inChunks } from "../interfaces/storage.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Sources } from "./snapshots/incoming.ts";
-import { verdictFor } from "../parts/verification/verdict.ts";
+import { verdictFor } from "../cluster/verification/verdict.ts";
 import type { Progress } from "../core/progress.ts";
 import type { Input } from "../core/ready.ts";
 import { successorOf } from "../core/transfer.ts";
 import { Scope } from "../util/scope.ts";
 import type { Settings } from "./options.ts";
-import type { Host } from "../parts/part.ts";
-import type { Parts } from "../parts/parts.ts";
+import type { Host } from "../cluster/part.ts";
+import type { Parts } from "../cluster/parts.ts";
 import type { Proposals } from "./proposals.ts";
 
 /** The rest of the node, as far as a repair needs it. */

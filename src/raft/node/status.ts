@@ -12,7 +12,7 @@ import type { MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import type { AnyDriver } from "./driver.ts";
-import { describeObstacle } from "../parts/peer-addresses.ts";
+import { describeObstacle } from "../cluster/peer-addresses.ts";
 import type { NodeLimits, Settings, SnapshotPolicy } from "./options.ts";
 import type { RaftOptions } from "../core/options.ts";
 import { version } from "../util/environment.ts";

@@ -6,12 +6,12 @@ import type { Raft } from "../core/raft.ts";
 import { configurationOf } from "../core/state.ts";
 import type { Entry } from "../core/types.ts";
 import type { Supervised } from "../interfaces/extension.ts";
-import type { Members } from "../parts/peer-addresses.ts";
+import type { Members } from "../cluster/peer-addresses.ts";
 import { keepLog } from "./backup-log.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Settings } from "./options.ts";
 import type { Proposals } from "./proposals.ts";
-import type { Parts } from "../parts/parts.ts";
+import type { Parts } from "../cluster/parts.ts";
 
 interface SupervisedNode<Result> {
   readonly raft: Raft;

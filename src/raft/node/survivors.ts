@@ -16,7 +16,7 @@ import type { CapturedState } from "../interfaces/state-machine.ts";
 import { inChunks, type Storage } from "../interfaces/storage.ts";
 import { storedChunks } from "./snapshots/stored.ts";
 import { entriesAfter, withEntries } from "./backup-log.ts";
-import { logBytesOf } from "../parts/first-snapshot.ts";
+import { logBytesOf } from "../cluster/first-snapshot.ts";
 import { bytesOf } from "./snapshots/taker.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 

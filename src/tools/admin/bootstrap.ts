@@ -2,7 +2,7 @@
 
 import type { CapturedState } from "../../raft/interfaces/state-machine.ts";
 import type { Storage } from "../../raft/interfaces/storage.ts";
-import { bootstrapFrom } from "../../raft/parts/first-snapshot.ts";
+import { bootstrapFrom } from "../../raft/cluster/first-snapshot.ts";
 import { withEntries } from "../../raft/node/backup-log.ts";
 import { encodeSessionCommand } from "../../raft/codec/sessions.ts";
 import { oneOf, throwIfInvalid } from "../../raft/util/check-options.ts";

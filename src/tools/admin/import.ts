@@ -4,7 +4,7 @@
  */
 
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
-import { firstIndexAfter } from "../../raft/parts/first-snapshot.ts";
+import { firstIndexAfter } from "../../raft/cluster/first-snapshot.ts";
 import {
   anything,
   checkOptions,

@@ -7,7 +7,7 @@ import type { MemberClient, RemoteStatus } from "../../raft/client/index.ts";
 import { isRaftError, messageOf, RaftError, storageFailure } from "../../raft/errors.ts";
 import type { CapturedState, StateMachine } from "../../raft/interfaces/state-machine.ts";
 import type { Storage, StorageIdentity } from "../../raft/interfaces/storage.ts";
-import { idOf } from "../../raft/parts/peer-addresses.ts";
+import { idOf } from "../../raft/cluster/peer-addresses.ts";
 import {
   backupOfStorage,
   mostRecent,

@@ -7,8 +7,8 @@ import { valueFromJson, type PlainValue } from "../../index.ts";
 import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
 import { addressFrom } from "../../raft/util/address.ts";
-import { readMemberInfo } from "../../raft/service/member-info.ts";
-import { DEFAULT_FOLDER } from "../../raft/service/options.ts";
+import { readMemberInfo } from "../../raft/replicate/member-info.ts";
+import { DEFAULT_FOLDER } from "../../raft/replicate/options.ts";
 import { UsageError } from "./failures.ts";
 
 /** First port of a cluster that `start` runs, and of the endpoints that clients use by default. */

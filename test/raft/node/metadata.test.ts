@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import type { Backup, MetadataChange } from "../../../src/raft/interfaces/state-machine.ts";
-import { bootstrapFrom } from "../../../src/raft/parts/first-snapshot.ts";
+import { bootstrapFrom } from "../../../src/raft/cluster/first-snapshot.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { withSessions } from "../../../src/raft/server/sessions.ts";
 import { MemoryDisk, memoryStorage } from "../../../src/raft/storage/memory.ts";

@@ -30,7 +30,7 @@ test("a full member refuses new data and says so, restarts, and accepts data aga
   for (let at = 0; at < count; at += 1) await client.delete(`key ${at}`);
 
   expect(error).toMatchObject({ code: "RAFT_NO_SPACE", outcome: "rejected" });
-  // One flush of the database can skip the level "low" of so small a quota. `test/raft/parts/disk-space.test.ts` tests its warning.
+  // One flush of the database can skip the level "low" of so small a quota. `test/raft/cluster/disk-space.test.ts` tests its warning.
   expect(log).toContain(" error the disk has no room for new data");
   expect(backup.code).toBe(0);
   // A member with enough room does not flush the last deletes, so the used bytes depend on the timing.

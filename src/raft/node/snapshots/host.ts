@@ -2,8 +2,8 @@
 
 import type { Message } from "../../core/message.ts";
 import type { NodeId } from "../../core/types.ts";
-import type { Host } from "../../parts/part.ts";
-import type { Parts } from "../../parts/parts.ts";
+import type { Host } from "../../cluster/part.ts";
+import type { Parts } from "../../cluster/parts.ts";
 
 export interface SnapshotHost extends Host {
   readonly parts: Parts;

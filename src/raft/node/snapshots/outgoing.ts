@@ -30,7 +30,7 @@ import { atLimit } from "../../util/bounds.ts";
 import type { Settings } from "../options.ts";
 import type { SnapshotHost } from "./host.ts";
 import { storedChunks, type StoredSnapshots } from "./stored.ts";
-import { logBytesOf, snapshotId } from "../../parts/first-snapshot.ts";
+import { logBytesOf, snapshotId } from "../../cluster/first-snapshot.ts";
 import { snapshotChunks, type SnapshotTaker } from "./taker.ts";
 
 /** Compaction keeps the entries that a follower needs after a snapshot, until the log has grown by this many times the snapshot's size. */

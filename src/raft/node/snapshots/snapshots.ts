@@ -12,7 +12,7 @@ import { Incoming } from "./incoming.ts";
 import { Outgoing } from "./outgoing.ts";
 import { StoredSnapshots } from "./stored.ts";
 import { SnapshotTaker } from "./taker.ts";
-import type { Handlers, Part } from "../../parts/part.ts";
+import type { Handlers, Part } from "../../cluster/part.ts";
 import type { InstallSnapshot } from "../../core/message.ts";
 
 export class Snapshots implements Part {

@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 import type { Configuration, EntryId, LogIndex, Term } from "../../../../src/raft/core/types.ts";
 import { emptySnapshot } from "../../../../src/raft/core/log.ts";
 import { NodeCall } from "../../../../src/raft/node/call.ts";
-import { bootstrapFrom } from "../../../../src/raft/parts/first-snapshot.ts";
+import { bootstrapFrom } from "../../../../src/raft/cluster/first-snapshot.ts";
 import { backupOfStorage, mostRecent, type Survivor } from "../../../../src/raft/node/survivors.ts";
 import { MemoryDisk, memoryStorage } from "../../../../src/raft/storage/memory.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { RaftState } from "../../../src/raft/core/state.ts";
 import type { PeerStatus } from "../../../src/raft/core/status.ts";
 import type { LogIndex, LoggedConfiguration } from "../../../src/raft/core/types.ts";
-import { Members } from "../../../src/raft/parts/peer-addresses.ts";
+import { Members } from "../../../src/raft/cluster/peer-addresses.ts";
 
 const ELECTION_TIMEOUT_MS = 500;
 const SELF = { id: "n9/1", address: "n9:1", formatVersion: 1 };

@@ -5,8 +5,8 @@
 
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { Outline } from "../json/definition.ts";
-import type { Machine } from "../json/machine.ts";
+import type { Outline } from "../definition/definition.ts";
+import type { Machine } from "../definition/machine.ts";
 import { PRIVATE_FILE } from "../util/folders.ts";
 
 /** Compares the state machine with the file, and then keeps the file up to date. Throws `RAFT_FORMAT_VERSION`. */

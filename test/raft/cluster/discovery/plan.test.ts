@@ -8,8 +8,8 @@ import {
   adviceFor,
   DEAD_AFTER,
   planOf,
-} from "../../../../src/raft/parts/discovery/voter-plan.ts";
-import type { Instance, View } from "../../../../src/raft/parts/discovery/voter-plan.ts";
+} from "../../../../src/raft/cluster/discovery/voter-plan.ts";
+import type { Instance, View } from "../../../../src/raft/cluster/discovery/voter-plan.ts";
 
 const SETTINGS = { numRuns: 500 };
 const mostly = fc.constantFrom(true, true, true, false);

@@ -6,11 +6,11 @@ import { z as z3 } from "zod/v3";
 import { jsonCommand, RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import { Notifier, type RaftNode } from "../../../src/raft/index.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
-import { jsonState } from "../../../src/raft/json/json-state.ts";
+import { jsonState } from "../../../src/raft/definition/json-state.ts";
 import { withExtension } from "../../../src/raft/server/with-clients.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { Cluster } from "../../support/cluster.ts";
-import { membersOf } from "../service/members.ts";
+import { membersOf } from "../replicate/members.ts";
 
 const INVALID = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
 const LARGEST = 10n ** 10_000n - 1n;

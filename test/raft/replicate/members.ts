@@ -3,9 +3,9 @@
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { withClients } from "../../../src/raft/client/index.ts";
 import type { NodeOptions, Replicated, Storage } from "../../../src/raft/index.ts";
-import type { AnyDefinition } from "../../../src/raft/json/definition.ts";
-import { stateMachineOf } from "../../../src/raft/json/json-state.ts";
-import { DefinitionCalls, MemberCalls } from "../../../src/raft/service/calls.ts";
+import type { AnyDefinition } from "../../../src/raft/definition/definition.ts";
+import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
+import { DefinitionCalls, MemberCalls } from "../../../src/raft/replicate/calls.ts";
 import { Lines } from "../../store/embed/members.ts";
 import { Cluster } from "../../support/cluster.ts";
 

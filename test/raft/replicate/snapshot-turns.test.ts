@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
-import type { Machine } from "../../../src/raft/json/machine.ts";
+import type { Machine } from "../../../src/raft/definition/machine.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { LOW } from "../../support/disks.ts";
 import { membersWith } from "./members.ts";

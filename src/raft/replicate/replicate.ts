@@ -10,8 +10,8 @@ import type {
   CommandInfo,
   CommandResult,
   StatesOf,
-} from "../json/definition.ts";
-import type { DeepReadonly } from "../json/values.ts";
+} from "../definition/definition.ts";
+import type { DeepReadonly } from "../definition/values.ts";
 import type { NodeOptions, RaftNode } from "../node/node.ts";
 import type { HealthHandler } from "../util/http-responses.ts";
 import type { ReplicateOptions } from "./options.ts";

@@ -9,7 +9,7 @@ import {
   ChecksumBuilder,
   differencesOf,
   totalOf,
-} from "../../../../src/raft/parts/verification/checksum.ts";
+} from "../../../../src/raft/cluster/verification/checksum.ts";
 
 function checksumOf(records: Iterable<StateRecord>): Checksum {
   const builder = new ChecksumBuilder();

@@ -3,11 +3,11 @@
 import { isDeepStrictEqual } from "node:util";
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { jsonCommand, resultFrom } from "../../../src/raft/json/commands.ts";
-import { Coordinator } from "../../../src/raft/json/coordinator.ts";
-import { Machine } from "../../../src/raft/json/machine.ts";
+import { jsonCommand, resultFrom } from "../../../src/raft/definition/commands.ts";
+import { Coordinator } from "../../../src/raft/definition/coordinator.ts";
+import { Machine } from "../../../src/raft/definition/machine.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
-import { fromText, toText } from "../../../src/raft/json/values.ts";
+import { fromText, toText } from "../../../src/raft/definition/values.ts";
 import { Lines } from "../../store/embed/members.ts";
 import { ManualTimers } from "../../support/manual-clock.ts";
 

@@ -3,8 +3,8 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
-import { HeldState } from "../../../src/raft/json/held-state.ts";
-import { copyOf, fromText, toText } from "../../../src/raft/json/values.ts";
+import { HeldState } from "../../../src/raft/definition/held-state.ts";
+import { copyOf, fromText, toText } from "../../../src/raft/definition/values.ts";
 
 /** Each step seems to take long, so it gets a turn of its own. */
 function held(value: object) {

@@ -3,8 +3,8 @@
 import { EventEmitter } from "node:events";
 import { expect, test } from "vitest";
 import type { RaftNode } from "../../../src/raft/index.ts";
-import { keepMemberInfo, readMemberInfo } from "../../../src/raft/service/member-info.ts";
-import { serviceSettingsOf } from "../../../src/raft/service/options.ts";
+import { keepMemberInfo, readMemberInfo } from "../../../src/raft/replicate/member-info.ts";
+import { serviceSettingsOf } from "../../../src/raft/replicate/options.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 

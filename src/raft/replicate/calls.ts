@@ -14,9 +14,9 @@ import type { Batcher, CallLimits, WriteConditions } from "../client/operation.t
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { LogIndex } from "../core/types.ts";
 import { codeOf, isRaftError, rejection, type RaftError } from "../errors.ts";
-import { errorLine, MARK, resultFrom } from "../json/commands.ts";
-import type { Machine } from "../json/machine.ts";
-import { copyOf, fromText, toText } from "../json/values.ts";
+import { errorLine, MARK, resultFrom } from "../definition/commands.ts";
+import type { Machine } from "../definition/machine.ts";
+import { copyOf, fromText, toText } from "../definition/values.ts";
 import { NodeCall } from "../node/call.ts";
 import type { RaftNode } from "../node/node.ts";
 import type { Consistency } from "../node/reads.ts";

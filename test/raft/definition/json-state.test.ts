@@ -2,8 +2,8 @@
 
 import { describe, expect, test } from "vitest";
 import { z } from "zod";
-import { jsonCommand, MARK } from "../../../src/raft/json/commands.ts";
-import { jsonState } from "../../../src/raft/json/json-state.ts";
+import { jsonCommand, MARK } from "../../../src/raft/definition/commands.ts";
+import { jsonState } from "../../../src/raft/definition/json-state.ts";
 import type {
   AppliedCommand,
   LeaderTask,

@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import type { LoggedConfiguration } from "../../../src/raft/core/types.ts";
 import type { PeerIdentity } from "../../../src/raft/interfaces/transport.ts";
-import { refusalOf } from "../../../src/raft/parts/peer-addresses.ts";
+import { refusalOf } from "../../../src/raft/cluster/peer-addresses.ts";
 
 const SELF = { name: "a", nodeId: "a/1", address: "a:1", stateMachine: "counter" };
 
