@@ -2,7 +2,7 @@
 // Run it: node examples/mailboxes.mjs
 
 import { jsonCommand, jsonState, memoryStorage, Notifier, RaftNode, TcpTransport } from "quorate/raft";
-import { RaftClient, withClients } from "quorate/raft-clients";
+import { RaftClient, withClients } from "quorate/raft/client";
 
 const notifier = new Notifier();   // one for each state machine
 const mailboxes = jsonState({

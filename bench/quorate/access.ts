@@ -27,7 +27,7 @@ export async function clientsFor(access: Access): Promise<NewClient> {
   const connect = await clientsOf(folder);
   if (shortcuts === undefined)
     return (options) => connect({ endpoints, ...credentials, ...options });
-  const { TcpClientLink: Link } = await importFrom(folder, "quorate/raft-clients");
+  const { TcpClientLink: Link } = await importFrom(folder, "quorate/raft/client");
   return (options) => {
     const tcp = new Link(credentials);
     const link: ClientOptions["link"] = {

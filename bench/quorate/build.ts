@@ -26,14 +26,14 @@ export type Connect = (options: Main.ClientOptions) => Main.Client;
 interface Exports {
   readonly quorate: typeof Main;
   readonly "quorate/integrations": typeof Integrations;
-  readonly "quorate/raft-clients": typeof Raft;
+  readonly "quorate/raft/client": typeof Raft;
   readonly "quorate/raft": typeof Library;
 }
 
 /** The names of entry points in older builds. */
 const FORMER_NAMES: Partial<Record<keyof Exports, string>> = {
   "quorate/integrations": "quorate/adapters",
-  "quorate/raft-clients": "quorate/client",
+  "quorate/raft/client": "quorate/raft-clients",
 };
 
 interface Manifest {

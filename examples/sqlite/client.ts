@@ -1,7 +1,7 @@
 /** A client for any process. It finds the leader, and a transaction that it retries takes effect once. */
 
-import { RaftClient } from "quorate/raft-clients";
-import type { CallOptions } from "quorate/raft-clients";
+import { RaftClient } from "quorate/raft/client";
+import type { CallOptions } from "quorate/raft/client";
 import { newStamp } from "./functions.ts";
 import { encodeCommand } from "./state-machine.ts";
 import type { Args, Result, Row, SqliteStateMachine } from "./state-machine.ts";

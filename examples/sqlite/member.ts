@@ -1,7 +1,7 @@
 /** Starts a member with the settings in the environment, which the README lists. */
 
 import { join } from "node:path";
-import { withClients } from "quorate/raft-clients";
+import { withClients } from "quorate/raft/client";
 import { fileStorage, RaftNode, TcpTransport } from "quorate/raft";
 import { SqliteStateMachine } from "./state-machine.ts";
 import type { Version } from "./versions.ts";

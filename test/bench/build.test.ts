@@ -7,8 +7,8 @@ import { expect, onTestFinished, test } from "vitest";
 import { importFrom } from "../../bench/quorate/build.ts";
 
 test.each([
-  ["quorate/raft-clients", "./raft-clients"],
-  ["quorate/raft-clients", "./client"],
+  ["quorate/raft/client", "./raft/client"],
+  ["quorate/raft/client", "./raft-clients"],
   ["quorate/integrations", "./integrations"],
   ["quorate/integrations", "./adapters"],
 ] as const)("the benchmark finds %s in a build that exports it as %s", async (name, exported) => {

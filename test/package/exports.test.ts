@@ -19,10 +19,10 @@ const PROGRAM = `
 import { decodeMessage, fileStorage, jsonState, MemoryDisk, MemoryNetwork, memoryStorage, RaftNode, TcpTransport } from "quorate/raft";
 import type { OpenedStorage, StateMachine } from "quorate/raft";
 import { readBackup, readLog, verifyLog } from "quorate/admin";
-import { jsonCommand, MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/raft-clients";
+import { jsonCommand, MemberClient, RaftClient, TcpClientLink, withClients } from "quorate/raft/client";
 import { Raft, defaultRaftOptions } from "quorate/core";
 import { connect, defineModule, defineState, isRaftError, replicate, table } from "quorate";
-import { kvStore } from "quorate/store-member";
+import { kvStore } from "quorate/store/state-machine";
 import { Metrics } from "quorate/integrations";
 import type { MonitoringEvents } from "quorate/integrations";
 import { simulate } from "quorate/sim";

@@ -263,7 +263,7 @@ const esbuild =
   };
 
 const ncc: Bundler = async (entry, out, isExternal) => {
-  const entryPoints = ["", "/raft", "/raft-clients", "/store-member"].map(
+  const entryPoints = ["", "/raft", "/raft/client", "/store/state-machine"].map(
     (path) => `quorate${path}`,
   );
   const external = isExternal ? entryPoints.flatMap((name) => ["--external", name]) : [];

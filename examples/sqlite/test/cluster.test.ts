@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import type { TestContext } from "node:test";
 import { setTimeout } from "node:timers/promises";
-import { RaftClient } from "quorate/raft-clients";
+import { RaftClient } from "quorate/raft/client";
 import type { Row } from "../state-machine.ts";
 import { Cluster, freePort, LONG_TIMEOUT, until } from "./support.ts";
 

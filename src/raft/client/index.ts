@@ -1,4 +1,4 @@
-/** Exports of `quorate/raft-clients`: clients for any state machine. */
+/** Exports of `quorate/raft/client`: clients for any state machine. */
 
 export { RaftClient } from "./client.ts";
 export { jsonCommand } from "../definition/commands.ts";

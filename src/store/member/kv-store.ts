@@ -198,7 +198,7 @@ function serverOf(
   };
 }
 
-/** Refuses commands that the caller has encoded: `quorate/store-member` does not export their format. */
+/** Refuses commands that the caller has encoded: `quorate/store/state-machine` does not export their format. */
 function onlyOfLeaderTask(command: Uint8Array, isOfLeaderTask = false): Uint8Array {
   if (isOfLeaderTask) return command;
   throw new TypeError("the key-value store accepts only commands of a Client");

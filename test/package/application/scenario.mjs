@@ -4,8 +4,8 @@ import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileStorage, levelTables, RaftNode, TcpTransport } from "quorate/raft";
 import { connect } from "quorate";
-import { kvStore } from "quorate/store-member";
-import { TcpClientLink } from "quorate/raft-clients";
+import { kvStore } from "quorate/store/state-machine";
+import { TcpClientLink } from "quorate/raft/client";
 import { useStore } from "./use-store.mjs";
 
 /** Starts three members twice with the same data. Returns the number of finished jobs after each start. */

@@ -29,7 +29,7 @@ function warningsOf(program: string, hasBug: boolean): Promise<string> {
   const main = `
     import "./runtime.js";
     import { connect, embed } from "quorate";
-    import { RaftClient } from "quorate/raft-clients";
+    import { RaftClient } from "quorate/raft/client";
     import { replicate } from "quorate/raft";
 
     const logger = { info() {}, warn: console.log, error: console.log };
