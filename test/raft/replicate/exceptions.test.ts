@@ -271,9 +271,10 @@ test.each(["close", "kill"] as const)(
   },
 );
 
+const large = (letter: string) =>
+  bankOf((_, name) => (name === "pay" ? "a" : letter).repeat(600_000));
+
 test("a caller does not get a large result of its own member that the leader has not computed @slow", async () => {
-  const large = (letter: string) =>
-    bankOf((_, name) => (name === "pay" ? "a" : letter).repeat(600_000));
   const { at, settle } = await membersOf(large("b"), large("b"), large("c"));
 
   const calls = ["pay", "freeze", "pay"].map((name) => at(3).propose(name));

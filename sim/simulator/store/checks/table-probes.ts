@@ -25,13 +25,13 @@ export function probeTables(tables: Tables, rng: Rng, report: Report): void {
   tables.table = <Value>(name: string, codec: ValueCodec<Value>) => {
     const [table, known] = [open(name, codec), new Map<string, Value | undefined>()];
     const [set, remove] = [table.set.bind(table), table.delete.bind(table)];
+    const onWrong = (text: string) => report("same-state", `has a table ${name} whose ${text}`);
     all.push(known);
     const onChange = (key: string, value: Value | undefined): void => {
       known.delete(key);
       known.set(key, value);
       for (const [oldest] of known) if (known.size > KEYS) known.delete(oldest);
       if (!rng.chance(PROBE_PPM)) return;
-      const onWrong = (text: string) => report("same-state", `has a table ${name} whose ${text}`);
       // Faults of the disk can end a probe.
       probe(table, codec, known, rng.chance(500_000), onWrong).catch(() => undefined);
     };

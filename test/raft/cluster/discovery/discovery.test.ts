@@ -218,8 +218,8 @@ describe("rule 130: bootstrap", () => {
       reset({
         storage: (storage, id) => {
           const record = storage.recordBootstrap.bind(storage);
-          storage.recordBootstrap = async (bootstrap) => {
-            await record(bootstrap);
+          storage.recordBootstrap = async (given) => {
+            await record(given);
             if (agreed.add(id).size === 3 && listed.has(lost))
               separate(lost, "bcd".replace(lost, ""));
           };
@@ -326,9 +326,9 @@ describe("rule 133: bootstrap from a backup", () => {
       return await read(snapshot, chunk);
     };
     const record = storage.recordBootstrap.bind(storage);
-    storage.recordBootstrap = async (bootstrap) => {
+    storage.recordBootstrap = async (given) => {
       if (id === "c") await slowRecord;
-      await record(bootstrap);
+      await record(given);
     };
     return storage;
   }
