@@ -24,7 +24,11 @@ import { MAX_COMMAND_BYTES } from "../protocol/responses.ts";
  */
 export type Accept<Value> = (index: LogIndex, value: unknown) => Value | Promise<Value>;
 
-const READ_TYPES = { linearizable: "read", lease: "lease-read", local: "local-read" } as const;
+export const READ_TYPES = {
+  linearizable: "read",
+  lease: "lease-read",
+  local: "local-read",
+} as const;
 
 const NO_OPTIONS: CallOptions = {};
 const NO_CONDITIONS: WriteConditions = {};

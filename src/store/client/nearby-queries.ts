@@ -4,16 +4,17 @@
  * the queries that the active release lacks.
  */
 
-import type { Accept, Calls } from "../../raft/client/calls.ts";
+import { READ_TYPES, type Accept, type Calls } from "../../raft/client/calls.ts";
 import { MemberConnection } from "../../raft/client/member-connection.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
+import type { ReadType } from "../../raft/protocol/requests.ts";
 import { Scope } from "../../raft/util/scope.ts";
+import { notYetIn } from "../protocol/module-calls.ts";
 
 /** Time in milliseconds for which queries go the usual way after another member has answered first. */
 const PAUSE_MS = 5000;
 
-type ReadType = "read" | "lease-read";
 type Answer = Readonly<{ index: number; value: unknown }>;
 
 export class NearbyQueries {
@@ -38,9 +39,11 @@ export class NearbyQueries {
     accept: Accept<Value>,
     options: ReadOptions = {},
   ): Promise<Value> {
-    const { clock, attemptTimeoutMs, timeoutMs: usual } = this.#calls.settings;
+    const { clock, attemptTimeoutMs, consistency, timeoutMs: usual } = this.#calls.settings;
     const [startedAt, { signal, timeoutMs = usual }] = [clock.now(), options];
-    const own = this.#try(query, options, startedAt);
+    const isUsual =
+      (options.consistency ?? consistency) === "local" || startedAt < this.#pausedUntil;
+    const own = isUsual ? undefined : this.#try(query, options, startedAt);
     if (own === undefined) return await this.#readAsUsual(query, accept, options, startedAt);
     const timeout = new Scope(clock).endAfter(
       Math.min(attemptTimeoutMs, timeoutMs / 2),
@@ -68,6 +71,27 @@ export class NearbyQueries {
     }
   }
 
+  /**
+   * Reads an index the usual way. If that member has other migrations, asks the own one at once, because it may know that the caller's
+   * migrations change no entry. Tables keep their migrations forever, so asking it first would also affect the reads between rollouts.
+   */
+  async readIndex<Value extends { readonly answer: unknown }>(
+    query: unknown,
+    accept: Accept<Value>,
+    options: ReadOptions = {},
+  ): Promise<Value> {
+    const { clock, attemptTimeoutMs, timeoutMs: usual } = this.#calls.settings;
+    const startedAt = clock.now();
+    const first = await this.#calls.read(query, accept, options);
+    if (notYetIn(first.answer)?.reason !== "release") return first;
+    const timeoutMs = Math.min(
+      options.timeoutMs ?? usual,
+      clock.now() - startedAt + attemptTimeoutMs,
+    );
+    const done = await this.#try(query, { ...options, timeoutMs }, startedAt);
+    return done === undefined ? first : await accept(done.index, done.value);
+  }
+
   #readAsUsual<Value>(
     query: unknown,
     accept: Accept<Value>,
@@ -88,17 +112,21 @@ export class NearbyQueries {
     });
   }
 
-  /** Asks the own member first, if that is likely to work. Never rejects, because the usual way then has the usual error. */
-  #try(query: unknown, options: ReadOptions, now: number): Promise<Answer | undefined> | undefined {
+  /** Asks the own member, if that is likely to work. Never rejects, because the usual way then has the usual error. */
+  #try(
+    query: unknown,
+    options: ReadOptions,
+    startedAt: number,
+  ): Promise<Answer | undefined> | undefined {
     const { settings, cluster } = this.#calls;
     const { signal, consistency = settings.consistency } = options;
     const isKnown = cluster.uid !== "" && cluster.rollback === undefined;
-    if (!isKnown || consistency === "local" || signal?.aborted === true) return undefined;
+    if (!isKnown || signal?.aborted === true) return undefined;
     // The usual way bounds the calls that wait, and sheds an overload.
     const isFull = this.#open >= settings.maxInFlight;
-    if (now < this.#pausedUntil || isFull || this.#isLate()) return undefined;
+    if (isFull || this.#isLate()) return undefined;
     this.#open += 1;
-    return this.#ask(query, options, now, consistency === "lease" ? "lease-read" : "read")
+    return this.#ask(query, options, startedAt, READ_TYPES[consistency])
       .catch(() => undefined)
       .finally(() => (this.#open -= 1));
   }

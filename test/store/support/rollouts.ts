@@ -13,11 +13,15 @@ import { seededRandom } from "../../support/random.ts";
 /** Starts members with these modules. */
 export async function start(
   modules: readonly Module[],
-  { size = 3, indexRows = STORE_BOUNDS.indexRows } = {},
+  { size = 3, indexRows = STORE_BOUNDS.indexRows, node = {} } = {},
 ) {
-  /** The types of messages that never arrive. */
+  /** The types and the receivers of messages that never arrive. */
   const lost = new Set<string>();
-  const cluster = Cluster.prepare({ size, policy: ({ type }) => (lost.has(type) ? [] : [2]) });
+  const cluster = Cluster.prepare({
+    size,
+    node,
+    policy: ({ type }, _, to) => (lost.has(type) || lost.has(to) ? [] : [2]),
+  });
   const { clock, network } = cluster;
   const optionsOf = (own: readonly Module[]) =>
     storeOfBuild(

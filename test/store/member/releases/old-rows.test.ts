@@ -176,8 +176,8 @@ describe("store rule 357: an index answers no code that sees other values in it"
   const OTHER_RELEASE = { code: "RAFT_OTHER_RELEASE", outcome: "rejected" };
 
   /** Returns a cluster with one row, in which only n2 has the migration, and a client like that of `embed` on n2. */
-  async function withCanary(size: number) {
-    const world = await start([old]);
+  async function withCanary(size: number, node = {}) {
+    const world = await start([old], { node });
     await world.done(world.db.put("shop/rows/a", { size, color: "red" }));
     await world.deploy("n2", [next]);
     await world.lead("n1");
@@ -205,6 +205,31 @@ describe("store rule 357: an index answers no code that sees other values in it"
     await done(db.table(old, "rows").put("b", { size: 1, color: "red" }));
 
     expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(OTHER_RELEASE);
+  });
+
+  test.each(["linearizable", "lease", "local"] as const)(
+    "a canary reads an unchanged index without a pause, with the consistency %s",
+    async (consistency) => {
+      const { cluster, rows, done, failure } = await withCanary(1);
+      await done(cluster.node("n2").ready());
+
+      expect(await done(rows.perColor.get("red", { consistency, timeoutMs: 40 }))).toBe(1);
+      expect(await failure(rows.perSize.get(10, { consistency, ...BRIEF }))).toMatchObject(
+        OTHER_RELEASE,
+      );
+    },
+  );
+
+  test("a local read of an index stays with the leader once the migration has begun", async () => {
+    const { rows, done, deploy, lead, lost } = await withCanary(1);
+    await deploy("n3", [next]);
+    await done(rows.perSize.get(10));
+    await lead("n3");
+
+    lost.add("n2");
+    await done(rows.put("b", { size: 10, color: "red" }));
+
+    expect(await done(rows.perColor.get("red", { consistency: "local" }))).toBe(2);
   });
 
   test("old code gets an error after the migration, and new code gets its answer", async () => {
