@@ -15,7 +15,7 @@ import { fromStored, type StoredValue } from "../../protocol/values.ts";
 import { entriesOf, type Index } from "../../state/indexes.ts";
 import type { Releases } from "../../state/releases.ts";
 
-/** Maximum number of changes that are tried in one turn, and that wait for it. Beyond that, the indexes wait for the pass. */
+/** Maximum number of changes that are tried in one turn, and that wait for it. Beyond that, the dry run is repeated. */
 const CHANGES_PER_TURN = 500;
 const MAX_UNTRIED = 50_000;
 
@@ -24,17 +24,20 @@ export class KeptIndexes {
   readonly #indexes: readonly IndexTarget[];
   readonly #releases: Releases;
   readonly #clock: Clock;
+  readonly #repeat: () => void;
   /** The identities of the indexes that the last dry run has `kept`, and of those that a row has `moved` since its start. */
   #run: { kept?: readonly string[]; readonly moved: Set<string> } | undefined;
   readonly #untried: KeyChange[] = [];
 
-  constructor(modules: readonly Module[], releases: Releases, clock: Clock) {
+  /** `repeat` asks for a new dry run. It may do nothing, because each read that lacks one asks again. */
+  constructor(modules: readonly Module[], releases: Releases, clock: Clock, repeat: () => void) {
     this.#tables = modules
       .flatMap(tablesIn)
       .filter((each) => each.migrations[0] && each.indexes[0]);
     this.#indexes = modules.flatMap(indexesOf);
     this.#releases = releases;
     this.#clock = clock;
+    this.#repeat = repeat;
   }
 
   has(index: IndexTarget): boolean {
@@ -46,6 +49,7 @@ export class KeptIndexes {
   staysUpTo(index: Index, migration: string | undefined): boolean {
     const table = this.#tables.find(({ prefix }) => prefix === index.prefix);
     if (!table || !this.#isAhead(table) || lastMigrationOf(table) !== migration) return false;
+    if (this.#run?.kept === undefined) this.#clock.defer(this.#repeatIfNeeded);
     // Under steady writes, a read would always find some untried ones.
     this.#trySome();
     return this.has(index);
@@ -57,9 +61,11 @@ export class KeptIndexes {
     return this.#run;
   }
 
-  /** A snapshot brings rows that this member has not seen. */
-  onRestored(): void {
+  /** Drops the dry run. Must be called if rows arrive that this member does not try, as in a snapshot. */
+  drop(): void {
+    if (this.#run !== undefined) this.#clock.defer(this.#repeatIfNeeded);
     this.#run = undefined;
+    this.#untried.length = 0;
   }
 
   /** Records the changes of a command, and returns them. They are tried later, because `apply` runs no code of the application. */
@@ -68,7 +74,7 @@ export class KeptIndexes {
     const all = [...changes];
     for (const change of all)
       if (this.#untried.push(change) === 1) this.#clock.defer(() => this.#trySome());
-    if (this.#untried.length > MAX_UNTRIED) this.#run = undefined;
+    if (this.#untried.length > MAX_UNTRIED) this.drop();
     return all;
   }
 
@@ -84,6 +90,10 @@ export class KeptIndexes {
         this.#run?.moved.add(identityOf(each));
     }
   }
+
+  readonly #repeatIfNeeded = (): void => {
+    if (this.#run?.kept === undefined && this.#tables.some(this.#isAhead)) this.#repeat();
+  };
 
   readonly #isAhead = ({ prefix, migrations }: ModuleTable): boolean =>
     migrations.length > (this.#releases.begunFor(prefix)?.length ?? 0);

@@ -19,7 +19,7 @@ import { Check, describeFinding, reportRule, type Report } from "./check.ts";
 import { KeptIndexes } from "./kept-indexes.ts";
 import { questionRule, readingRule, type Question, type Reading } from "./samples.ts";
 
-/** Time in milliseconds for which a member validates rows, and the minimum pause before a held one checks again. */
+/** Time in milliseconds for which a member validates rows, and the minimum pause before it checks again. */
 const VALIDATING_MS = 5000;
 const REPEAT_AFTER_MS = 2000;
 
@@ -70,6 +70,8 @@ export class OwnRelease implements Announcer {
   /** When the next check may begin. */
   #checkAt = -Infinity;
   #lastCheck: Check | undefined;
+  /** Set when this member becomes ready. */
+  #member: AnnouncingMember | undefined;
   #loggedAt: number | undefined;
   readonly #warnings = new Set<string>();
   #round = 0;
@@ -77,7 +79,7 @@ export class OwnRelease implements Announcer {
 
   /** Throws `RAFT_INVALID_OPTION`. */
   constructor(modules: readonly Module[], releases: Releases, clock: Clock) {
-    this.keptIndexes = new KeptIndexes(modules, releases, clock);
+    this.keptIndexes = new KeptIndexes(modules, releases, clock, () => this.#repeatDryRun());
     this.modules = modules;
     this.#clock = clock;
     this.release = modules.length === 0 ? undefined : releaseOf(modules);
@@ -112,6 +114,7 @@ export class OwnRelease implements Announcer {
       this.#asked?.resolve(verdict.readings?.rows ?? []);
       this.#asked = undefined;
     }
+    if (this.isReady) this.#member = member;
     if (this.isReady) this.#announce(member.logger);
     else if (this.waitingFor !== former)
       member.logger.error(`is not ready, because ${this.waitingFor}`);
@@ -119,6 +122,12 @@ export class OwnRelease implements Announcer {
     // The answers of the leader take the place of a timer.
     if (this.#clock.now() >= this.#checkAt && (this.#report?.isDone !== true || !this.isReady))
       void this.#check(member, verdict.schemas);
+  }
+
+  /** A ready member gets no more answers that would start a check. It stays ready, and keeps its report. */
+  #repeatDryRun(): void {
+    if (this.#member && this.#clock.now() >= this.#checkAt)
+      void this.#check(this.#member, [], true);
   }
 
   /** Resolves when a leader answers, or lets this member pass. The member is not ready until then. */
@@ -137,7 +146,11 @@ export class OwnRelease implements Announcer {
     logger.info(`is not ready yet: it ${progress}`);
   }
 
-  async #check({ read, logger }: AnnouncingMember, schemas: readonly string[]): Promise<void> {
+  async #check(
+    { read, logger }: AnnouncingMember,
+    schemas: readonly string[],
+    isDryRunOnly = false,
+  ): Promise<void> {
     const [clock, startedAt] = [this.#clock, this.#clock.now()];
     this.#checkAt = Infinity;
     async function* rowsOf(prefix: string) {
@@ -173,10 +186,12 @@ export class OwnRelease implements Announcer {
       const dryRun = this.keptIndexes.onDryRun();
       const early = await check.changes();
       dryRun.kept = check.kept;
-      this.#report ??= early;
-      this.#announce();
-      this.#report = await check.rows(VALIDATING_MS);
-      this.#announce(logger);
+      if (!isDryRunOnly) {
+        this.#report ??= early;
+        this.#announce();
+        this.#report = await check.rows(VALIDATING_MS);
+        this.#announce(logger);
+      }
       this.#checkAt = 2 * clock.now() - startedAt + REPEAT_AFTER_MS;
     } catch (error) {
       // Reads fail during a change of the leader, and after a stop.

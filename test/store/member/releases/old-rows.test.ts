@@ -6,7 +6,11 @@ import { defineModule, table } from "../../../../src/index.ts";
 import type { Client, JobHandler, Module, PlainValue } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { NearbyQueries } from "../../../../src/store/client/nearby-queries.ts";
-import type { TableDefinition } from "../../../../src/store/protocol/define-module.ts";
+import { KeptIndexes } from "../../../../src/store/member/releases/kept-indexes.ts";
+import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
+import { indexesOf, type TableDefinition } from "../../../../src/store/protocol/define-module.ts";
+import { identityOf } from "../../../../src/store/protocol/indexes.ts";
+import { ManualClock } from "../../../support/manual-clock.ts";
 import { start } from "../../support/rollouts.ts";
 
 const KEY = "shop/rows/z";
@@ -230,6 +234,52 @@ describe("store rule 357: an index answers no code that sees other values in it"
     await done(rows.put("b", { size: 10, color: "red" }));
 
     expect(await done(rows.perColor.get("red", { consistency: "local" }))).toBe(2);
+  });
+
+  test.each(["ready", "starting"])(
+    "a %s canary tries its migration again on the rows of a snapshot",
+    async (state) => {
+      const snapshot = { everyEntries: 20, keepEntries: 2 };
+      const { cluster, clock, db, own, rows, done, failure, lost } = await withCanary(0, {
+        snapshot,
+      });
+      expect(await done(rows.perSize.get(0))).toBe(1);
+      if (state === "ready") await done(cluster.node("n2").ready());
+      lost.add("n2");
+      await clock.advance(20_000);
+      await done(db.table(old, "rows").put("b", { size: 1, color: "red" }));
+      for (let at = 0; at < 60; at += 1) {
+        await done(db.put("other", at));
+        await clock.advance(100);
+      }
+      const { lastIncluded } = cluster.server("n1").node.state.snapshot;
+      const { lastApplied } = cluster.server("n2").node.state;
+      expect(lastIncluded.index).toBeGreaterThan(lastApplied + snapshot.everyEntries);
+
+      lost.clear();
+      await clock.advance(10_000);
+
+      // A ready canary repeats its dry run at once, and a starting one at the first read.
+      expect(await done(rows.perColor.get("red", state === "ready" ? BRIEF : {}))).toBe(2);
+      expect(await done(own.use(next, BRIEF).perColor("red"))).toBe(2);
+      expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(OTHER_RELEASE);
+      expect((await done(db.listReleases()))[1]?.instances).toMatchObject([{ state: "ready" }]);
+    },
+  );
+
+  test("a member asks for a new dry run if too many changes wait for their trial", async () => {
+    const clock = new ManualClock();
+    const releases = new StoreMachine().releases;
+    let repeats = 0;
+    const kept = new KeptIndexes([next], releases, clock, () => (repeats += 1));
+    const indexes = indexesOf(next);
+    kept.onDryRun().kept = indexes.map(identityOf);
+
+    const change = { type: "put", key: KEY, value: 1, index: 1 } as const;
+    kept.record(Array.from({ length: 50_001 }, () => change));
+    await clock.advance(1);
+
+    expect([repeats, indexes.some((each) => kept.has(each))]).toEqual([1, false]);
   });
 
   test("old code gets an error after the migration, and new code gets its answer", async () => {
