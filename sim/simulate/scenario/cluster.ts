@@ -206,13 +206,16 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
   }
 
   async crash(member: ScenarioMember): Promise<void> {
-    this.#simulation.crash(this.#processOf(member).slot);
+    const { slot } = this.#processOf(member);
+    this.#simulation.operator.keptDown.add(slot);
+    this.#simulation.crash(slot);
     await this.advance(0);
   }
 
   async restart(member: ScenarioMember, code?: object): Promise<never> {
     const process = this.#processOf(member);
     if (code !== undefined) this.#install(process.slot, code);
+    this.#simulation.operator.keptDown.delete(process.slot);
     this.#simulation.crash(process.slot);
     this.#simulation.start(process.slot);
     await this.#wait(`the start of ${member.id}`, () => process.node !== undefined);

@@ -1,6 +1,6 @@
 /** `scenario` runs a user's script on the simulator's cluster, with the applications and the checks of `simulate`. */
 
-import { nextConfiguration } from "../../../src/raft/core/membership.ts";
+import { membersOf, nextConfiguration } from "../../../src/raft/core/membership.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type {
@@ -209,14 +209,7 @@ async function run(
     }
   };
   const phases = async (): Promise<readonly number[]> => {
-    await scheduler.run(AGREEMENT_WITHIN_US, () => safety.ghost.golden.lastIndex > 0);
-    if (safety.ghost.golden.lastIndex === 0 && simulation.processes.some(({ node }) => !node))
-      safety.report(
-        "stuck",
-        `a member cannot start: its state machine waits for ${NEVER}`,
-        undefined,
-      );
-    await settle(simulation);
+    await waitForStart(simulation);
     scheduler.after(0, KIND.operation, undefined, () => void play());
     if (!(await scheduler.run(scheduler.nowUs + 1000 * durationMs, () => isOver))) {
       const calls = simulation.workload.history.filter(({ outcome }) => outcome === undefined);
@@ -258,6 +251,15 @@ async function run(
   });
 }
 
+async function waitForStart(simulation: Simulation): Promise<void> {
+  const { scheduler, safety, processes } = simulation;
+  await scheduler.run(AGREEMENT_WITHIN_US, () => safety.ghost.golden.lastIndex > 0);
+  const text = `a member cannot start: its state machine waits for ${NEVER}`;
+  if (safety.ghost.golden.lastIndex === 0 && processes.some(({ node }) => !node))
+    safety.report("stuck", text, undefined);
+  await settle(simulation);
+}
+
 /** If a majority runs, waits until it has one state, and returns it. */
 async function settle(simulation: Simulation): Promise<readonly number[]> {
   const { processes, scheduler, operator } = simulation;
@@ -267,14 +269,15 @@ async function settle(simulation: Simulation): Promise<readonly number[]> {
     if (incarnation !== undefined) scheduler.resume(incarnation.actor);
     oscillator.drift(0);
   }
-  // A change of the members can remove a voter. It need not end while a new member is down.
+  // A change of the members can remove a voter. It need not end while a member is down, or has lost its disk.
   const isSteady = (): boolean =>
     operator.openCalls.length === 0 &&
     ghost.openConfigurations.every((each) => nextConfiguration(each) === undefined);
   const hasEnded = await scheduler.run(scheduler.nowUs + AGREEMENT_WITHIN_US, isSteady);
-  if (!hasEnded && processes.every(({ isUp }) => isUp))
-    simulation.safety.report("stuck", "all members run, but their change does not end", undefined);
   const slots = new Map(running.map(({ disk, slot }) => [ghost.viewOn(disk.durable)?.id, slot]));
+  const members = ghost.openConfigurations.flatMap(membersOf);
+  if (!hasEnded && processes.every(({ isUp }) => isUp) && members.every(({ id }) => slots.has(id)))
+    simulation.safety.report("stuck", "all members run, but their change does not end", undefined);
   if (!ghost.openConfigurations.every((each) => isQuorum(each, (id) => slots.has(id)))) return [];
   const voters = ghost.configuration?.voters.flatMap(({ id }) => slots.get(id) ?? []) ?? [];
   await checkAgreement(simulation, voters, AGREEMENT_WITHIN_US);

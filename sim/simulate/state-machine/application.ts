@@ -18,7 +18,6 @@ import { ClientChecks } from "./client-checks.ts";
 import { MARK } from "../../../src/raft/definition/commands.ts";
 import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
 import type { Machine } from "../../../src/raft/definition/machine.ts";
-import { copyOf } from "../../../src/raft/definition/values.ts";
 import { codeFor } from "../../simulator/cluster/rollout.ts";
 import { definitionWorkload } from "../definition.ts";
 import { DefinitionChecks, innerOf } from "./definition-checks.ts";
@@ -31,6 +30,7 @@ import { Exchange, Service, type Submit } from "./connection.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import { CustomWorkload } from "./workload.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import { cloned } from "./release-check.ts";
 
 /** Names of the options whose functions can find a violation. The violation has the same name. */
 type Finder = "workload" | "invariant" | "digest";
@@ -166,7 +166,7 @@ export class CustomApplication implements Application<CustomOperation> {
     let finder: Finder = "invariant";
     const seen = { stateMachine: machine, member, index, model: this.#model };
     // Only an invariant that uses the copy pays for it.
-    const get = (): unknown => copyOf("state", inner?.state.value);
+    const get = (): unknown => cloned(inner?.state.value);
     if (inner !== undefined) Object.defineProperty(seen, "state", { get, enumerable: true });
     try {
       // The entry that logs `initial` is no command.

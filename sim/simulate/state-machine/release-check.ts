@@ -192,8 +192,8 @@ function contrast(path: string, found: string, wanted: string): string | undefin
     : `${path} is ${found} instead of ${wanted}`;
 }
 
-/** Unlike `structuredClone`, it keeps a `Buffer`. */
-function cloned<Value>(value: Value): Value {
+/** Unlike `structuredClone`, it keeps a `Buffer`. @internal */
+export function cloned<Value>(value: Value): Value {
   return deserialize(serialize(value)) as Value;
 }
 

@@ -38,6 +38,8 @@ export interface MemberPlace {
   readonly store?: TableStore | undefined;
   readonly report?: (property: string, text: string) => void;
   readonly excuses?: Excuses;
+  /** See `SimDisk.powerCuts`. */
+  readonly powerCuts?: number;
 }
 
 /** A new, empty state machine, the handler for clients that connect to its node, and the function that the leader calls. */

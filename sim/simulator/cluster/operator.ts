@@ -60,6 +60,8 @@ interface OpenCall {
 }
 
 export class Operator {
+  /** The slots of the nodes that a script has crashed. They get new disks, but no start. */
+  readonly keptDown = new Set<number>();
   readonly #world: OperatorWorld;
   readonly #open = new Set<OpenCall>();
 
@@ -181,7 +183,7 @@ export class Operator {
     crash(slot);
     process.replaceDisk(newDisk(slot), ghost().isBootstrapped);
     process.name = name;
-    later(RENEWAL_US, () => start(slot));
+    later(RENEWAL_US, () => void (this.keptDown.has(slot) || start(slot)));
   }
 
   #freeName(slot: number): string {

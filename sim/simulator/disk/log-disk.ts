@@ -28,6 +28,7 @@ const RENAME: WriteKind = { ...WRITE, sync: false };
 
 export class LogDisk implements SimDisk {
   readonly device: Device;
+  powerCuts = 0;
   readonly #files: Files;
   readonly #log = new DurableLog();
   readonly #damage: LogDamage;
@@ -89,7 +90,10 @@ export class LogDisk implements SimDisk {
     const before = this.#log.number;
     const how = this.device.rng.chance(500_000) ? "power" : "kill";
     this.#files.crash(how);
-    if (how === "power" && this.#scratch.isOpen) this.#scratch.text = "";
+    if (how === "power" && this.#scratch.isOpen) {
+      this.#scratch.text = "";
+      this.powerCuts += 1;
+    }
     this.#readAll();
     const isLost = this.#isWriting && this.#log.number === before;
     this.#isWriting = false;

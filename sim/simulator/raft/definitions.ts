@@ -305,7 +305,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
 
   async #write(who: string, replica: Replica, id: number, isRemote: boolean, options: Limit) {
     const { name, input } = this.#program.callOf(id);
-    const before = { ...this.#newest };
+    const [before, own] = [{ ...this.#newest }, replica.machine.header.version || 1];
     const { clock } = replica.member.calls.settings;
     const deadline = clock.now() + options.timeoutMs;
     const isLate = (): boolean => options.signal?.aborted === true || clock.now() + 1 >= deadline;
@@ -325,11 +325,11 @@ export class DefinitionsApplication implements Application<DirectCall> {
         this.#rejected.add(id);
         this.#ghost.onChecked("honest");
       }
-      const versions = [before.version, this.#model.version, replica.machine.version];
+      const versions = [before.version, own, this.#model.version, replica.machine.version];
       const mayLack = versions.some((each) => !this.#program.namesIn(each).includes(name));
       const isRight =
         (isRaftError(error, "RAFT_INVALID_COMMAND") && input.isInvalid) ||
-        (isRaftError(error, "RAFT_OTHER_RELEASE") && (mayLack || name === "added"));
+        (isRaftError(error, "RAFT_OTHER_RELEASE") && mayLack);
       if (isRight && (isRemote || error.outcome === "rejected")) throw error;
       return this.#onError(who, replica, error);
     });
@@ -402,8 +402,17 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const replica = this.#replicas.of(node);
     if (!replica || !isObject(copyable(replica.machine.state.value))) return;
     const [seen, least] = [this.#seen.get(replica) as Seen, this.#newest.count];
-    const [state, watch] = [await replica.calls.read(undefined), replica.calls.watch()];
-    const counts = [state, (await watch.next()).value].map((each) => countOf(each as object));
+    // The state can have a value without a copy, or get one while these calls wait.
+    const onError = (error: unknown): never => {
+      if (isRaftError(error, "RAFT_QUERY_FAILED") && error.message.includes(": answer"))
+        throw error;
+      return this.#onError(who, replica, error);
+    };
+    const state = await replica.calls.read(undefined).catch(onError);
+    const watch = replica.calls.watch();
+    const counts = [state, (await watch.next().catch(onError)).value].map((each) =>
+      countOf(each as object),
+    );
     if (counts.some((count) => count < least))
       this.#report("fresh-reads", `${who} has ${counts.join(" and ")} commands, expected ${least}`);
     seen.ending += 1;
@@ -433,7 +442,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
     }
   }
 
-  /** Restores a snapshot twice, and compares it with the model. Then a comparison must tell the two apart exactly if one of them was edited. */
+  /** Restores a snapshot twice, and compares it with the model. Then a comparison must tell the two apart if one of them was edited. */
   async #checkSnapshot(who: string, index: number, chunks: readonly Uint8Array[]): Promise<void> {
     const definition = this.#definitionOf(who, () => false);
     const [one, other] = [new Machine(definition), new Machine(definition)];

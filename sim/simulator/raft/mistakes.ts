@@ -88,8 +88,11 @@ export function generateForMistakes(seed: number, options: GenerateOptions): Sch
 
 export class MistakesApplication implements Application<DirectCall> {
   readonly #replicas = new Replicas(() => undefined, ["typo", "refusing"]);
-  /** The payments that callers have heard of, each with its number and an upper bound for its log index. */
-  readonly #acknowledged = new Map<number, { amount: number; number: number; index: number }>();
+  /** The payments that callers have heard of, each with its number, an upper bound for its log index, and the number of earlier acceptances. */
+  readonly #acknowledged = new Map<
+    number,
+    Record<"amount" | "number" | "index" | "accepted", number>
+  >();
   /** The amount with which each payment was first booked, on any node. */
   readonly #amounts = new Map<number, number>();
   /** The payments that each node has shown to a reader since its last power cut. */
@@ -98,16 +101,17 @@ export class MistakesApplication implements Application<DirectCall> {
   readonly #agreed = new Map<number, number>();
   /** The payments to which changed code may have given another outcome. */
   readonly #changed = new Set<number>();
+  /** The number of power cuts that each node had met at its last start. */
+  readonly #powerCuts = new Map<number, number | undefined>();
+  #mayRefuse = false;
   #ghost: Ghost | undefined;
 
   member(place: MemberPlace): ApplicationMember {
+    const { slot, powerCuts } = place;
+    if (this.#powerCuts.get(slot) !== powerCuts) this.#shown.set(slot, new Set());
+    this.#powerCuts.set(slot, powerCuts);
     return this.#replicas.member(place, this.#definitionOf(place), (machine) => {
       if (place.schedule.limits?.longHoldMs !== undefined) slowDown(machine);
-      const start = machine.start.bind(machine);
-      machine.start = (host) => {
-        if (!host.scratch?.found) this.#shown.set(place.slot, new Set());
-        start(host);
-      };
     });
   }
 
@@ -137,6 +141,7 @@ export class MistakesApplication implements Application<DirectCall> {
 
   checks(ghost: Ghost, schedule: Schedule): ApplicationChecks<DirectCall> {
     this.#ghost = ghost;
+    this.#mayRefuse = mistakeOf(schedule) === "refusing";
     return {
       duplicates: 0,
       onCommit: () => undefined,
@@ -197,9 +202,10 @@ export class MistakesApplication implements Application<DirectCall> {
       return { outcome: "ok", answer: `returns ${payments.size} payments` };
     }
     try {
+      const accepted = this.#replicas.acceptedFrom.length;
       const paid = await calls.propose("pay", id, { signal, timeoutMs });
       const { amount, number } = paid as { amount: number; number: number };
-      this.#acknowledged.set(id, { amount, number, index: member.acknowledged });
+      this.#acknowledged.set(id, { amount, number, index: member.acknowledged, accepted });
       return { outcome: "ok", answer: `returns ${amount}` };
     } catch (error) {
       if (isRefusal(error)) return { outcome: "ok", answer: "is refused" };
@@ -212,12 +218,15 @@ export class MistakesApplication implements Application<DirectCall> {
   #check(who: string, payments: Payments, ids: readonly number[]): void {
     const ghost = this.#ghost as Ghost;
     for (const id of ids) {
-      const { amount, number = 0 } = this.#acknowledged.get(id) ?? {};
+      const { amount, number = 0, accepted } = this.#acknowledged.get(id) ?? {};
       const found = payments.get(id);
       if (found === amount) continue;
-      const isGivenUp = found === undefined && number >= this.#replicas.acceptedFrom;
+      const later = this.#replicas.acceptedFrom.slice(accepted);
+      const isGivenUp = found === undefined && later.some((from) => number >= from);
       if (isGivenUp && ghost.excuses.allow("acceptedFailure")) continue;
-      if (this.#changed.has(id) && ghost.excuses.allow("changedCode")) continue;
+      // Another fee cannot make a payment vanish.
+      const isChanged = this.#changed.has(id) && (found !== undefined || this.#mayRefuse);
+      if (isChanged && ghost.excuses.allow("changedCode")) continue;
       const text = `${who} has ${found ?? "nothing"} for payment ${id}, which was acknowledged with ${amount} as command ${number}`;
       return ghost.report("acknowledged-stays", text, undefined);
     }

@@ -51,8 +51,8 @@ export interface Replica {
 export class Replicas {
   /** The state machine with which each node has last started. */
   readonly machines = new Map<number, Machine>();
-  /** The number of the first command that the operator has given up. */
-  acceptedFrom = Infinity;
+  /** For each time that the operator has given up commands, the number of the first one. */
+  readonly acceptedFrom: number[] = [];
   readonly #replicas = new Map<RaftNode, Replica>();
   readonly #onReplica: (replica: Replica) => void;
   readonly #wrongCodes: readonly string[];
@@ -213,7 +213,7 @@ export class Replicas {
       else if (mayBeRight(slot)) for (const other of others) this.#repair(world, other, slot);
     } else if (accept && mayBeRight(slot)) {
       this.#acceptFailure.set(slot, accept[1] as string);
-      if (accept[3] !== "0") this.acceptedFrom = Math.min(this.acceptedFrom, Number(accept[2]));
+      if (accept[3] !== "0") this.acceptedFrom.push(Number(accept[2]));
       world.ghost().excuses.record("accepted failure");
       world.restart(slot, `gives up ${accept[3]} commands from command ${accept[2]} on`);
     } else return false;

@@ -296,3 +296,43 @@ test("a database of your own that waits for I/O is blamed instead of the majorit
   ])
     expect((await failureOf(run())).message).toMatch(/hint: +look for a timer or I\/O/);
 });
+
+test("a script may end while a change waits for a member that has lost its disk @slow", () =>
+  scenario({ stateMachine: sum }, async (cluster) => {
+    const { one } = await rolesIn(cluster);
+    await cluster.loseDisk(one);
+    void cluster.readmit(one).catch(() => undefined);
+    await cluster.advance(8);
+    await cluster.loseDisk(one);
+  }));
+
+test("a member that has just returned with a new disk stays down after its crash @slow", () =>
+  scenario({ stateMachine: sum }, async (cluster) => {
+    const { leader, one } = await rolesIn(cluster);
+    cluster.isolate(one);
+    await leader.changeMembers({ remove: [one] });
+    cluster.heal();
+    await leader.changeMembers({ add: [one] });
+
+    await cluster.crash(one);
+    await cluster.advance(1000);
+
+    expect(() => one.status()).toThrow("is down");
+  }));
+
+test("the state of an invariant keeps its shared objects @slow", () => {
+  const stateMachine = {
+    name: "shared",
+    initial: { all: [{}], last: {} },
+    commands: {
+      add: (state: { all: object[]; last: object }) => state.all.push((state.last = {})),
+    },
+  };
+  return scenario(
+    {
+      stateMachine,
+      invariant: ({ state }) => state.all.length === 1 || state.all.includes(state.last),
+    },
+    async (cluster) => void (await (await cluster.leader()).propose("add")),
+  );
+});

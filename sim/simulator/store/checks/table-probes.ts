@@ -26,14 +26,17 @@ export function probeTables(tables: Tables, rng: Rng, report: Report): void {
     const [table, known] = [open(name, codec), new Map<string, Value | undefined>()];
     const [set, remove] = [table.set.bind(table), table.delete.bind(table)];
     const onWrong = (text: string) => report("same-state", `has a table ${name} whose ${text}`);
+    // Faults of the disk can end a probe, but cause no such errors.
+    const onError = (error: unknown) =>
+      (error instanceof TypeError || error instanceof RangeError) &&
+      onWrong(`read throws ${String(error)}`);
     all.push(known);
     const onChange = (key: string, value: Value | undefined): void => {
       known.delete(key);
       known.set(key, value);
       for (const [oldest] of known) if (known.size > KEYS) known.delete(oldest);
       if (!rng.chance(PROBE_PPM)) return;
-      // Faults of the disk can end a probe.
-      probe(table, codec, known, rng.chance(500_000), onWrong).catch(() => undefined);
+      probe(table, codec, known, rng.chance(500_000), onWrong).catch(onError);
     };
     table.set = (key, value) => (set(key, value), onChange(key, value));
     table.delete = (key) => (remove(key), onChange(key, undefined));
