@@ -154,7 +154,7 @@ test("a cluster of one moves to another storage and back, as the guide says", as
   const [own = "", , move, save] = blocks;
   const [myStorage = ""] = own.split(/^const counter/m);
   const builtIn = own.replace(/^ *storage: .*$/m, "");
-  const [, bootstrap = ""] = /`quorate (bootstrap .*)`/.exec(guide) ?? [];
+  const [, bootstrap = ""] = /`quorate (bootstrap [^`]*)`/.exec(guide) ?? [];
   await run(builtIn);
 
   for (const _ of ["start", "restart"])
