@@ -99,10 +99,11 @@ test("the space returns although LevelDB is still turning its write buffer into 
 });
 
 test("garbage that leaves the write buffer after a probe is found without another write", async () => {
+  // With a clock that stands still, no sync is slow. So the second buffer may have 6 MiB.
+  skipPause();
   const { table, durable, keys, usedMib } = await filled(64, 1);
   await durable.reclaim?.("usual");
-  // The buffer may have half the size of the state.
-  const added = keys.slice(0, 24).map((key) => `added ${key}`);
+  const added = keys.slice(0, 22).map((key) => `added ${key}`);
   for (const key of added) table.set(key, randomBytes(MIB / 4));
   await durable.flush(2, []);
   for (const key of added) table.delete(key);

@@ -96,7 +96,7 @@ test.each([
   ["a later record of another coordinator's disk", "record.attempt > old.attempt", 2],
 ])("explore finds two clusters if a disk takes %s", async (_, replace, wipes) => {
   const find =
-    "record.attempt > old.attempt && (hasSameCoordinator || outweighs(bootstrap, record.members, old))";
+    "record.attempt > old.attempt &&\n    (hasSameCoordinator || outweighs(bootstrap, record.members, old))";
   const setup = { lists: [["ab"], ["ab"]], crashes: 0, wipes, attempts: 2 };
   expect(exploreBootstrap(setup).found).toBeUndefined();
   const violation = await exploreMutated(find, replace, setup);
