@@ -271,11 +271,11 @@ test.each(["close", "kill"] as const)(
   },
 );
 
-const large = (letter: string) =>
+const filling = (letter: string) =>
   bankOf((_, name) => (name === "pay" ? "a" : letter).repeat(600_000));
 
 test("a caller does not get a large result of its own member that the leader has not computed @slow", async () => {
-  const { at, settle } = await membersOf(large("b"), large("b"), large("c"));
+  const { at, settle } = await membersOf(filling("b"), filling("b"), filling("c"));
 
   const calls = ["pay", "freeze", "pay"].map((name) => at(3).propose(name));
   const ends = await settle(Promise.allSettled(calls));
