@@ -304,6 +304,8 @@ test("a script may end while a change waits for a member that has lost its disk 
     void cluster.readmit(one).catch(() => undefined);
     await cluster.advance(8);
     await cluster.loseDisk(one);
+
+    expect(one.status().members).toEqual([]);
   }));
 
 test("a member that has just returned with a new disk stays down after its crash @slow", () =>
@@ -333,6 +335,6 @@ test("the state of an invariant keeps its shared objects @slow", () => {
       stateMachine,
       invariant: ({ state }) => state.all.length === 1 || state.all.includes(state.last),
     },
-    async (cluster) => void (await (await cluster.leader()).propose("add")),
+    async (cluster) => expect(await (await cluster.leader()).propose("add")).toBe(2),
   );
 });
