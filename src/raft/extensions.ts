@@ -25,7 +25,7 @@ export { serverRules, withExtension } from "./server/with-clients.ts";
 export type { OwnServer, ServerExtension } from "./server/with-clients.ts";
 
 // A client of its own, on top of sessions and retries.
-export { Calls } from "./client/calls.ts";
+export { Calls, READ_TYPES } from "./client/calls.ts";
 export type { Accept } from "./client/calls.ts";
 export { MemberConnection } from "./client/member-connection.ts";
 export type { Batcher, WriteConditions } from "./client/operation.ts";

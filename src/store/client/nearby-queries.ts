@@ -8,13 +8,13 @@ import { READ_TYPES, type Accept, type Calls } from "../../raft/client/calls.ts"
 import { MemberConnection } from "../../raft/client/member-connection.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
-import type { ReadType } from "../../raft/protocol/requests.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { notYetIn } from "../protocol/module-calls.ts";
 
 /** Time in milliseconds for which queries go the usual way after another member has answered first. */
 const PAUSE_MS = 5000;
 
+type ReadType = (typeof READ_TYPES)[keyof typeof READ_TYPES];
 type Answer = Readonly<{ index: number; value: unknown }>;
 
 export class NearbyQueries {
