@@ -92,7 +92,7 @@ export class SharedFolder {
   }
 }
 
-/** Reads the running member's info, or returns `undefined` if there is none. A member that was killed leaves its info behind. */
+/** Reads the file in which a running member describes itself. Returns `undefined` if it is missing. The file of a killed member stays. */
 export function readMemberInfo(folder: string): MemberInfo | undefined {
   try {
     return JSON.parse(readFileSync(join(folder, INFO_FILE), "utf8")) as MemberInfo;
