@@ -23,6 +23,8 @@ export interface Job {
   readonly byLockService?: boolean;
   /** Whether an embedded load runs in a follower. Default: in the leader. */
   readonly atFollower?: boolean;
+  /** Whether every tenth writer of the store reads 100 rows after each `put`. */
+  readonly thenScans?: boolean;
   /** Whether a command of `replicate` is followed by a local read. */
   readonly thenReads?: boolean;
   /** If set, each turn of the event loop takes this many milliseconds on all members of `replicate`. */

@@ -66,7 +66,17 @@ export async function importFrom<Name extends keyof Exports>(
   name: Name,
 ): Promise<Exports[Name]> {
   const isExported = name.replace("quorate", ".") in manifestOf(folder).exports;
-  return (await load(folder, isExported ? name : (FORMER_NAMES[name] ?? name))) as Exports[Name];
+  const loaded = await load(folder, isExported ? name : (FORMER_NAMES[name] ?? name));
+  return withModules(loaded as object) as Exports[Name];
+}
+
+/** Older builds call a module a machine. */
+function withModules(exports: object): object {
+  if (!("defineMachine" in exports)) return exports;
+  const older = exports as { defineMachine: unknown; embed: (options: object) => unknown };
+  const embed = ({ modules, ...options }: { modules?: unknown }): unknown =>
+    older.embed({ ...options, machines: modules });
+  return { ...older, defineModule: older.defineMachine, embed };
 }
 
 function load(folder: string, name: string): Promise<unknown> {

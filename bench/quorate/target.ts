@@ -14,6 +14,7 @@ export class QuorateTarget implements Target {
   readonly #clients: Client[] = [];
   #jobClients: JobClients | undefined;
   #withIds = false;
+  #thenScans = false;
   readonly #workflows: Record<string, AddWorkflow> = {};
   #addWorkflow: AddWorkflow | undefined;
   #increment: ((key: string) => Promise<unknown>) | undefined;
@@ -38,6 +39,7 @@ export class QuorateTarget implements Target {
     this.#query = job.inModule === true ? this.#client(0).use(counter).text : undefined;
     this.#options = timeoutMs === undefined ? undefined : { timeoutMs };
     this.#withIds = job.withIds === true;
+    this.#thenScans = job.thenScans === true;
     this.#addWorkflow =
       job.steps && (this.#workflows[job.steps] ??= await startWorkflows(this.#client(0), job));
     if (operation === "enqueue" && job.steps === undefined)
@@ -46,11 +48,11 @@ export class QuorateTarget implements Target {
 
   put(token: number, key: string, value: string, outcome: Outcome): void {
     const whole = this.#query === undefined ? this.#prefix + key : `counter/texts/${key}`;
-    settle(
-      this.#increment?.(key) ?? this.#client(token).put(whole, value, this.#options),
-      token,
-      outcome,
-    );
+    const client = this.#client(token);
+    let call = this.#increment?.(key) ?? client.put(whole, value, this.#options);
+    if (this.#thenScans && token % 10 === 0)
+      call = call.then(() => client.range({ start: whole, limit: 100 }));
+    settle(call, token, outcome);
   }
 
   get(token: number, key: string, outcome: Outcome): void {

@@ -35,8 +35,11 @@ export async function measureFootprint(run: Run, clusters: Clusters): Promise<vo
       const service = EmbeddedSystem.start(build, 1);
       await fill("MiB of a service with embed", service, { connections: 1 });
       if (keys !== run.plan.entries[0]) continue;
-      const rewrites = { connections: 8, valueBytes: 1000, operations: 8 * keys };
-      await fill("MiB of a member, rewriting 1 kB", QuorateSystem.start(build, 1), rewrites);
+      const busy = { valueBytes: 1000, operations: 8 * keys, concurrency: 256, thenScans: true };
+      const [member, rows] = [QuorateSystem.start(build, 1), "with scans and writes of 1 kB"];
+      await fill(`MiB of a member, ${rows}`, member, { ...busy, connections: 8 });
+      const embedded = EmbeddedSystem.start(build, 1);
+      await fill(`MiB of a service, ${rows}`, embedded, { ...busy, connections: 1 });
     }
   }
 }
