@@ -11,7 +11,7 @@ export class Broadcaster {
   readonly #store: StoreCalls;
   readonly #settings: Calls["settings"];
   readonly #confirmation: () => Confirmation | undefined;
-  /** The cursor after the last broadcast. It saves the next one a query. */
+  /** The cursor after the last broadcast. The next broadcast uses it, and so needs no query for the end of the stream. */
   #last: Cursor | undefined;
 
   constructor(
@@ -69,7 +69,7 @@ export class Broadcaster {
       const { found, next } = await this.#ask(channel, after, { signal, consistency: "local" });
       if (next === undefined) {
         const end = await this.end(channel, { signal });
-        // Publishers may have found the new leader first.
+        // A new stream is read from its start, because publishers may have reached the new leader before this subscriber.
         after = end.stream === after.stream ? end : { ...end, offset: 0 };
         yield undefined;
       } else {

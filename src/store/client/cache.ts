@@ -181,7 +181,7 @@ export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Di
     let hasWarned = false;
     while (!signal.aborted && !this.#calls.closing.aborted) {
       try {
-        // The changes would still contain the failed row after its correction.
+        // After a failure, reloads the whole state. The changes would still contain the bad row, even after it was corrected.
         if (this.#failure !== undefined) this.#apply(await this.#reader.state({ signal }));
         else this.#apply(await this.#reader.next(this.#position, true, { signal }));
         this.#failure = undefined;

@@ -2,8 +2,8 @@
  * Channels that are not durable. The leader keeps their latest messages in memory, in one stream that ends with its term.
  *
  * Subscribers get a message at once, but its publisher waits until a majority has confirmed the leader as for a read. Otherwise a deposed
- * leader could acknowledge a call that began after a subscriber had its gap and moved on. A broadcast names its stream, so no other
- * leader accepts a retry.
+ * leader could acknowledge a message that was published after a subscriber had moved to the new leader. A broadcast names its stream, so no
+ * other leader accepts a retry.
  */
 
 import type { Term } from "../../raft/core/types.ts";
@@ -103,7 +103,7 @@ export function notLeading(host: ClientHost<never>): RaftError {
   );
 }
 
-/** A broadcast. It outlives its lines, so that a retry is still recognized, and only its own channel has a gap. */
+/** A broadcast. Its record stays after its `lines` are dropped, so that a retry is still recognized and other channels get no gap. */
 interface Kept {
   readonly id: string;
   readonly channel: string;

@@ -37,12 +37,12 @@ export class Ticks {
       return other() ?? (isDue ? { type: "tick" } : undefined);
     }
     callSoon?.();
-    // The period is odd, because the build of an index takes every second turn.
+    // Every third turn goes to the other command. With an even period, an index build, which takes every second turn, could starve it.
     const command = (this.#turns += 1) % 3 === 0 ? other() : undefined;
     if (command !== undefined) return command;
     const { duePerTick } = tables.bounds;
     const { ticks, added } = budget;
-    // A plan holds until a tick is applied, because the step of an index can take the place of this one.
+    // The plan is kept until a tick is applied, because `IndexSteps` can propose its own command instead of this tick.
     if (this.#plan?.ticks !== ticks)
       this.#plan = { ticks, added, growth: added - (this.#plan?.added ?? added) };
     // Things must end faster than clients add them, or the backlog would grow forever.

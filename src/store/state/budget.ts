@@ -60,7 +60,7 @@ export class Budget {
     return this.#now.behindAt;
   }
 
-  /** The last known wall time while jobs are overdue. A new leader needs a moment to learn the wall time, and they must keep their order. */
+  /** The last known times while jobs are overdue. They keep jobs waking in order until a new leader has learned the wall time. */
   get jobsUntil(): Times | undefined {
     return this.#now.jobsUntil;
   }

@@ -104,7 +104,7 @@ export class Expiry {
     return OK;
   }
 
-  /** Ends the delays of jobs, and their appointments up to `wallTime`. Both are one chore, so that jobs with one key keep their order. */
+  /** Wakes delayed jobs, and appointments up to `wallTime`. Both share one budget, so that jobs with the same key keep their order. */
   async wakeJobs(moment: Moment, wallTime?: number): Promise<void> {
     const { budget } = this.#state;
     const until = wallTime === undefined ? budget.jobsUntil : { time: moment.time, wallTime };

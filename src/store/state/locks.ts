@@ -226,7 +226,7 @@ export class Locks {
     while (lock.first !== undefined) {
       const request = this.#get(lock.first);
       if (!isFree(lock, request.mode)) break;
-      // The line moves on when this overdue request is removed.
+      // This request's lease is overdue. The lock goes to the next request when the end of that lease removes this one.
       if (!this.#leases.isAlive(request.lease, moment.time)) break;
       this.#unlink(lock, request);
       this.#grant(lock, request, moment);
@@ -242,7 +242,8 @@ export class Locks {
   #grant(lock: Lock, request: NewRequest, { index, time }: Moment): void {
     if (lock.holders === 0) {
       lock.mode = request.mode;
-      // Tokens count up from the floor until the log index passes it, as after a restore. An offset would grow with each restore.
+      // While the floor is above the log index, as after a restore, tokens count up from the floor. Adding an offset to the log index would be
+      // simpler, but the offset would grow with each restore.
       if (this.#floor >= index && index !== this.#countedAt) this.raiseTokens(this.#floor + 1);
       this.#countedAt = index;
       lock.token = Math.max(index, this.#floor);

@@ -136,7 +136,7 @@ export class Releases {
 
   /** Records the next step of a pass, whose rows the caller has written. */
   advance(pass: Pass, { prefix, term, rows, next }: StoreCommand<"migrate-rows">): void {
-    // A row that fails out of turn is counted when the pass reaches it.
+    // Failures beyond `next` come from `wanted` rows. They are counted later, when the pass reaches them.
     const failed = rows.flatMap(({ key, problem: message }) =>
       message === undefined || (next !== undefined && key >= next)
         ? []

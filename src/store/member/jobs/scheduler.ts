@@ -59,8 +59,8 @@ export class Scheduler {
   }
 
   #stepsDue(now: number): readonly ScheduleStep[] {
-    // One other schedule is checked each time. So all recover if the clocks of a time zone change on another day
-    // than they would have according to an older version of Node.
+    // Each call also checks one schedule that is not due. This corrects next occurrences that were computed with older time zone data, in which
+    // the clocks change on another day.
     const checked = this.#checks.next();
     if (checked.done === true) this.#checks = this.#checkAt.keys();
     const steps: ScheduleStep[] = [];

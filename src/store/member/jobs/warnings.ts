@@ -112,7 +112,7 @@ export class QueueWarnings {
       const name = `the job ${format(job.id)} of the queue ${format(job.queue)}`;
       const isRestored = lease + RESTORE_GAP < term;
       const fate = `${dies ? "is a dead letter after" : "has failed in"} attempt ${job.attempt}`;
-      // A job that takes a backup is running in each of its backups, so this is no fault.
+      // Every backup contains the job that took it as running, so this loss is expected.
       if (isRestored && !dies) logger?.info(`${name} runs again: ${RESTORED}`);
       else logger?.warn(`${name} ${fate}: ${isRestored ? RESTORED : job.error}`);
     }

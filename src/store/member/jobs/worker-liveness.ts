@@ -51,7 +51,7 @@ export class Attendance {
   onTerm(term: number): void {
     if (term <= this.#term) return;
     this.#term = term;
-    // `screen` gives other answers from now on.
+    // This member has stopped leading, so the waiting queries of workers must run again and get a follower's answer from `screen`.
     if (this.#isLeading) for (const key of this.#contacts.keys()) this.#notifier.notify(key);
     this.reset();
   }

@@ -79,7 +79,8 @@ export class AsyncQueries {
     const admitted = new Set(
       waiting.filter((task) => this.#placesOf(task.label) > 0 && take(task)),
     );
-    // Other queries go first for a while, because the next stall would take their places. And this turn may have been due before the stall.
+    // After a stall, the shared place stays empty for a while, because another stall would cost the other running queries their places. Even
+    // without such queries it stays empty for one turn, because the present turn may have been scheduled before the stall.
     const freeAt = this.#stalledAt + (taken.size > 0 ? PLACE_MS : TURN_MS);
     const next = now < freeAt || taken.has(SHARED) ? undefined : this.#nextToShare(waiting);
     if (next !== undefined) admitted.add(next);
@@ -133,7 +134,7 @@ export class AsyncQueries {
     const isLong = this.#clock.now() >= call.placeEndsAt;
     if (isLong && this.#isHeldUp(task))
       this.#places.set(task.label, Math.max(1, this.#placesOf(task.label) - 1));
-    // A long call can see a stall of any cause.
+    // A long call is likely to see stalls that it has not caused, so they do not count against it.
     else if (!call.hasSeenStall || isLong) this.#addPlace(task.label);
     if (this.#running.size === 0) this.#timer?.cancel();
     this.#onRoom();
@@ -156,7 +157,7 @@ export class AsyncQueries {
     const now = this.#clock.now();
     this.#stalledAt = now;
     this.#timeLimit.restAfter(now - elapsedMs);
-    // All calls may have ended before the shared place is free again.
+    // Admits waiting calls later. The regular timer stops when the last call ends, which can be before the shared place is free.
     this.#clock.setTimer(2 * TURN_MS, this.#onRoom);
     for (const [{ label }, call] of this.#running) {
       this.#places.set(label, 0);

@@ -20,7 +20,7 @@ export class CallCounts {
           counts[kind].set(name, this.all.at(-1));
         }
     }
-    // A rate shows no rise from a counter that did not exist before.
+    // Publishes the zeros, because a monitoring system computes no increase from the first value of a counter.
     this.publish();
   }
 

@@ -41,15 +41,15 @@ const IDLE_MS = 30_000;
 /** A query is rare if the last one was more than this many milliseconds ago. Catching up would then cost more than it saves. */
 const RARE_MS = 1000;
 
-/** While the disk is slow, the member is asked for its pace at most once in this many milliseconds. */
+/** While the disk is slow, this thread asks for the member's `pace` (its counts of queries and slow reads) at most once per interval. */
 const PACE_MS = 1000;
 
 /** The disk counts as fast again when the member has run this many queries without a slow read. */
 const FAST_QUERIES = 20;
 
 /**
- * Maximum time in milliseconds for which the member's reads must be fast. Counting queries is not enough, because most may read from
- * memory. The time starts at `PACE_MS`, and grows fourfold if the disk is slow again within this maximum.
+ * Upper limit for `#calmMs`, which starts at `PACE_MS` and grows fourfold if the disk becomes slow again within this many milliseconds.
+ * `FAST_QUERIES` alone is not enough, because most queries may read from memory.
  */
 const MAX_CALM_MS = 64_000;
 
@@ -82,7 +82,7 @@ export class CallerQueries implements OwnQueries {
   #askedAt = -Infinity;
   /** Set while the disk is slow. `since` is the pace of the member after its last slow read. */
   #slow: { since?: MirrorAnswer["pace"] & { readonly at: number } } | undefined;
-  /** Time in milliseconds without a slow read that ends `#slow`, and the moment at which that has last happened. */
+  /** Time in milliseconds without a slow read after which `#slow` is cleared. `#fastAt` is the time at which it was last cleared. */
   #calmMs = PACE_MS;
   #fastAt = -Infinity;
   /** The calls that the member has yet to count. */
@@ -119,7 +119,7 @@ export class CallerQueries implements OwnQueries {
 
   prepare(isLease: boolean): Promise<RunQuery | undefined> {
     if (this.#slow !== undefined) {
-      // Only one query waits for the pace.
+      // One query per interval asks whether the disk is fast again. The others go straight to the member.
       const isDue = this.#parts.clock.now() >= this.#askedAt + PACE_MS;
       if (!isDue || this.#next !== undefined) return Promise.resolve(undefined);
     }
@@ -151,7 +151,7 @@ export class CallerQueries implements OwnQueries {
     this.#reportCounts();
     const after = this.#mirror.last?.number;
     const now = this.#parts.clock.now();
-    // The member may not answer a rare request, and its pace would then never arrive.
+    // While the disk is slow, no request counts as rare. The member may skip the answer to a rare one, and the answer carries its `pace`.
     const isRare = now > this.#askedAt + RARE_MS && this.#slow === undefined;
     this.#askedAt = now;
     const answer = await this.#link.request({ type: "update", after, isRare }, consistency);

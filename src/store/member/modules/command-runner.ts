@@ -155,7 +155,7 @@ export class CommandRunner implements Rewriter {
     if (this.#isDraining || this.#isTurnDue || isFull) return;
     if (this.#waiting.size === 0) return this.#release();
     this.#isTurnDue = true;
-    // A local read runs while no `apply` does, and the node converts the error of a damaged row.
+    // The turn runs as a local read, so it never overlaps an `apply`, and the node handles the error of a damaged row.
     const visit = (keys: Keys): void => this.#turn(keys);
     const handler = {
       completed: () => this.#afterTurn(),
@@ -213,7 +213,7 @@ export class CommandRunner implements Rewriter {
           const writes = this.#writers.get(key);
           return writes === undefined ? keys.table.get(key) : { value: writes.get(key) };
         } catch (error) {
-          // The command could catch it.
+          // The error is recorded here, because the command could catch it.
           if (running && !isStackOverflow(error)) this.#unreadable.set(running, error);
           throw error;
         }
@@ -223,12 +223,12 @@ export class CommandRunner implements Rewriter {
     let current: Run | undefined;
     const execute = (call: PendingCommand): Run => {
       const { command, conflicts, label } = (running = call);
-      // Only now it is certain that the previous run has ended in time.
+      // The writes of the previous run become visible only now, when it is certain that the run has kept its time limit.
       if (previous !== undefined) this.#recordWrites(previous.writes);
       const run = new Run(command, state);
       current = run;
       const module = modules.get(command.module);
-      // These outcomes pass the log, because an earlier copy of the call may have a result.
+      // Refusals also go through the log, because the session may already have a result from an earlier copy of the call.
       if (!rollout.isActive) run.postpone(rollout.waiting);
       else if (atLimit("conflicts", conflicts > bounds.conflicts))
         run.postpone(notYet("conflict", `other writes keep changing the keys that ${label} reads`));
@@ -238,7 +238,7 @@ export class CommandRunner implements Rewriter {
         if (isError(refusal)) run.fail(refusal);
         else run.postpone(refusal);
       }
-      // The entry would have no effect, and its conflicts would hold up all other calls.
+      // `apply` would refuse a run that has read an outdated count, and the repeated conflicts would hold up all other calls.
       if (run.readsEntry((entry) => keys.isCountBehind(entry))) run.postpone(COUNT_IS_BEHIND);
       previous = this.#unreadable.has(call) ? undefined : run;
       return run;
@@ -304,7 +304,7 @@ export class CommandRunner implements Rewriter {
       completed: (_, index, value) => {
         const outcome = value as SessionResult<StoreResult>;
         if (!isShared) return end((each) => this.#onResult(each, index, outcome));
-        // For example, one of the calls is a copy.
+        // The session has refused the whole entry, for example because one of its calls is a duplicate.
         if (outcome.type !== "applied") return end((each) => this.#runAlone(each));
         end((each, at) => {
           const result = resultAt(outcome.result, at);
@@ -371,7 +371,7 @@ export class CommandRunner implements Rewriter {
       this.#lineUp(call);
       return;
     }
-    // The unchanged call has no effect. When it comes back, the state has all commands that were not held.
+    // Proposes the call itself as a barrier, which has no effect. Once it is applied, so are all commands from before the hold.
     this.#held = [];
     this.#proposeUnchanged(call);
   }

@@ -73,18 +73,18 @@ interface Query extends Asked, Task {
   timer?: Timer;
   /** The end of the turn in which the query has run. */
   ranAt?: number;
-  /** In a caller, the number of ranges that have failed after the time of the query was over. */
+  /** In a caller, the number of range reads that have failed after `MAX_QUERY_MS`. */
   lateReads?: number;
 }
 
 interface Surroundings extends Pick<Runner, "clock" | "timeLimit" | "bounds"> {
   readonly logger: Logger;
   /**
-   * Only set in the thread of a caller. Marks an error, so that it does not end the process if a query has not awaited its promise yet.
-   * There, a result is copied instead of encoded, and a row that does not fit its schema ends the query.
+   * Only set in the thread of a caller. There, a result is copied instead of encoded, and a row that does not fit its schema ends the query.
+   * The function marks an error, so that it does not end the process if a query has not awaited its promise yet.
    */
   readonly survivable?: (error: Error) => Error;
-  /** In a caller, a lost query continues in a turn of its own. This is called at the start and the end of that turn. */
+  /** Called at the start and the end of the separate turn in which a caller continues a lost query; see `isLost`. */
   readonly onLostTurn?: ((isRunning: boolean) => void) | undefined;
 }
 
@@ -126,7 +126,7 @@ export function queryFor(
   return { type: "visit", overhead: QUERY_BYTES + overheadOf(target.arguments), visit };
 }
 
-/** Returns the indexes for the queries of a module. An index also awaits those of its migrations that have not begun, unless it is `kept`. */
+/** Returns the indexes as a module sees them. If its table has a migration that has not begun, an index waits, unless it is `kept`. */
 export function indexesFor(
   module: Module,
   all: readonly Index[],
@@ -148,7 +148,7 @@ export class QueryRunner {
   readonly #runner: Surroundings;
   readonly #isInCaller: boolean;
   readonly #waiting = new Line<Query>();
-  /** A caller has none, because its own code stalls its event loop, too. */
+  /** Not set in a caller. There, the application also stalls the event loop, so a stall says nothing about the queries. */
   readonly #async: AsyncQueries | undefined;
   readonly #shedder = new Shedder();
   #isTurnDue = false;
@@ -192,7 +192,7 @@ export class QueryRunner {
         label,
         allowance,
         end,
-        // A member gives the second try.
+        // A caller does not retry a slow query. It leaves the second try to a member.
         wasSlow: this.#isInCaller,
         ms: 0,
         hasEnded: false,
@@ -281,7 +281,7 @@ export class QueryRunner {
     const { module, target, label } = query;
     const outcomeOf = this.#isInCaller ? copied : returned;
     const failed = (error: unknown): CallOutcome => {
-      // In a caller, a lost query may have read several states.
+      // In a caller, a lost query may have read inconsistent data, so its error need not be a bug.
       const bug = this.#isInCaller && isLost(query) ? undefined : bugIn(label, error);
       if (bug !== undefined) this.#runner.clock.soon(() => this.#runner.logger.warn(bug));
       return thrown(error);
@@ -335,7 +335,7 @@ export class QueryRunner {
 
   /** Calls `scan` as soon as fewer than `bounds.scans` scans are running. */
   async #inTurn<Value>(scan: () => Promise<Value>): Promise<Value> {
-    // The time limit can interrupt the caller without running `finally`, and the turn would then never end.
+    // Leaves the synchronous part first. The time limit can interrupt that part without running `finally`, which would leak the scan's slot.
     await Promise.resolve();
     if (!atLimit("scans", this.#scans >= this.#runner.bounds.scans)) this.#scans += 1;
     else await new Promise<void>((resolve) => this.#nextScans.add(resolve));
@@ -348,7 +348,7 @@ export class QueryRunner {
     }
   }
 
-  /** Lets other code run. In a caller, each pause can last as long as that code likes, so queries first use up a turn. */
+  /** Lets other code run. In a caller, the application can make a pause very long, so queries pause only once per `TURN_MS`. */
   #pause(): Promise<void> {
     const { clock, timeLimit } = this.#runner;
     if (!this.#isInCaller) return timeLimit.pause();
@@ -358,8 +358,8 @@ export class QueryRunner {
   }
 
   /**
-   * In a caller, a range of a dropped query settles too, so that its `finally` blocks run. It only rejects if it must, because the branch
-   * that gets the error may not be awaited yet. So a query that a flush has outdated reads on to its end.
+   * In a caller, settles a range read even if its query is lost, so that the query's `finally` blocks run. A rejection can reach a branch that
+   * is not awaited yet, so the read rejects only if the query has ended or the read has failed. An outdated query runs to its end.
    */
   #unlessLost<Page>(query: Query, page: Promise<Page>): Promise<Page> {
     if (!this.#isInCaller) return page;
@@ -383,7 +383,7 @@ export class QueryRunner {
     });
   }
 
-  /** A correct query can throw errors of its own if a read fails or shows another state. In a turn of its own, they can be recognized. */
+  /** Settles a lost query's read in a separate turn. Even a correct query can then throw, and the turn shows where such errors come from. */
   #continueLost(settle: () => void): void {
     const { clock, onLostTurn } = this.#runner;
     clock.defer(() => {
@@ -478,7 +478,7 @@ export class QueryRunner {
   #tableOf(type: ModuleTable, query: Query): QueryTable<unknown> {
     const { prefix } = type;
     const { bounds, logger } = this.#runner;
-    // The log and the metrics of a member must show an invalid row.
+    // In a caller, an invalid row ends the query. A member then repeats it, so that the member's log and metrics show the row.
     const read: ReadRow = this.#isInCaller
       ? (key, stored, migration) => readRow(type, key, stored, migration, () => query.end())
       : lenientReader(type, logger);

@@ -58,7 +58,10 @@ export interface RunState {
 }
 
 export class Run {
-  /** The last value of each key that the command has written. `undefined` stands for a deletion. After the run, these are the changes that later runs should expect, also those of entries. */
+  /**
+   * The last value that the command has written to each key, or `undefined` for a deletion. After the run, the map also has the expected
+   * changes of index entries, so that later runs can see them.
+   */
   readonly writes = new Map<string, StoredValue | undefined>();
   /** The line to log if the command threw an error that is probably a bug. See `bugIn`. */
   bug: string | undefined;
@@ -131,7 +134,7 @@ export class Run {
     try {
       const result = invoke(module.commands, this.#call, this.#contextOf(module), this.#allowance);
       if (isPromise(result)) {
-        // The rest of the function throws as soon as it uses a table.
+        // Ignores the promise's rejection: after its first `await`, the function throws as soon as it uses a table.
         result.then(undefined, () => undefined);
         const text = `${this.#label} has returned a promise, but a command must be synchronous`;
         throw rejection("RAFT_COMMAND_FAILED", `${text}: do the waiting in its caller or in a job`);
@@ -297,7 +300,7 @@ export class Run {
   #readToCopy(key: string): StoredValue | undefined {
     const isKnown = this.#found?.has(key) === true || this.writes.has(key);
     const found = this.#read(key);
-    // Each call returns another copy.
+    // Each read of a large value makes a new copy, so it counts against the allowance again.
     if (isKnown && typeof found === "object" && lengthOf(found) > LARGE_LENGTH)
       this.#allowance.take(found);
     return found;

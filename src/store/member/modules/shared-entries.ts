@@ -49,7 +49,7 @@ export function inEntries<Each extends Candidate>(runs: readonly Each[], bounds:
   return entries;
 }
 
-/** The size of a message does not limit its work, because it is copied to many queues. */
+/** A run that publishes gets its own entry. Its message is copied to many queues, so its size does not bound its work. */
 function mayShare({ call, effects }: Candidate): boolean {
   return !call.isAlone && !effects.operations.some(({ type }) => type === "publish");
 }

@@ -110,7 +110,7 @@ export class TimeLimit {
 
   #resumeSome(): void {
     const clock = this.#clock;
-    // They first use the rest of their last turn. Otherwise, a fast query would wait for a slow task after each range.
+    // Paused queries use up their last turn before they wait for a new one. Otherwise a fast query would wait for a slow task at each range.
     const needsTurn = this.#resumedMs > TURN_MS;
     if (needsTurn) this.#resumedMs = 0;
     let startedAt: number | undefined;
@@ -127,7 +127,7 @@ export class TimeLimit {
       if (this.#isResuming) this.defer(() => this.#resumeSome());
     };
     const start = (): void => {
-      // The code of a query runs between two deferred callbacks.
+      // Each query gets its own deferred callback, so its code has run before the next callback checks the time.
       for (let left = this.#paused.length; left > 0; left -= 1) clock.defer(resume);
       clock.defer(end);
     };
@@ -164,7 +164,7 @@ export class TimeLimit {
   /** Pauses all tasks briefly if the member has been blocked since `startedAt` for more than `SLOW_MS`. */
   restAfter(startedAt: number): void {
     const now = this.#clock.now();
-    // A longer time was a pause of the process.
+    // The time limit bounds a turn. Any time beyond that means that the process was paused, which needs no rest.
     const blockedMs = Math.min(now - startedAt, TURN_MS + this.#limitMs + GRACE_MS);
     if (blockedMs > SLOW_MS) this.#restUntil = now + REST * blockedMs;
   }

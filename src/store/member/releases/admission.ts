@@ -34,14 +34,14 @@ export function findingsFor(
   const missing = missingMigration(release, situation);
   if (missing !== undefined) return [missing];
   if (active === undefined) return [];
-  // An instance that has not told this leader may be ready.
+  // An instance whose release this leader does not know yet may be ready, so it counts as one that serves.
   const others = instances.filter((each) => !each.isSilent && (each.isReady || !each.release));
   const isOpen = (text: string): boolean => !accepted.includes(gistOf(text));
   const losses = others.some((each) => each.isReady)
     ? []
     : lossesIn(release, report, situation)?.filter(isOpen);
   if (losses === undefined) return undefined;
-  // No command can run until an instance of the active release is ready.
+  // No command can run until an instance of the active release is ready. So only lost defaults and fields hold the first one.
   if (
     release.id === active.id &&
     others.every((each) => each.release && each.release.id !== active.id)
@@ -50,7 +50,7 @@ export function findingsFor(
   const served = [active, ...others.flatMap((each) => each.release ?? [])];
   const isServed = served.some(({ id }) => id === release.id);
   if (report === undefined) return isServed && others.length === 0 ? [] : undefined;
-  // Old code has gone on writing since the dry runs of the instances that serve this release.
+  // If this release already serves, only new findings count. Old code can have written such rows since the other instances' dry runs.
   const known = others.flatMap(
     (each) => (each.release?.id === release.id && each.report?.findings) || [],
   );
@@ -68,7 +68,7 @@ export function findingsFor(
     .map((index) => indexIn(indexes, index));
   if (!report.isDone) return undefined;
   if (changes.length === 0 && added.some((index) => index?.state !== "ready")) return undefined;
-  // The leader also looks at the rows, because they may have been written after the checks of the others.
+  // A problem is old if a serving instance has it, too. The leader also reads the rows itself, because they can be newer than any report.
   const isOld = ({ kind, text, key = "", lastKey = key, rows, values }: Finding): boolean =>
     (kind === "row" && [key, lastKey].every(situation.isInvalidRow)) ||
     others.some((other) =>
@@ -92,14 +92,14 @@ export function findingsFor(
   ].filter(isOpen);
 }
 
-/** Returns the lost defaults and fields, or `undefined` before the check. They hold even the only instance, because no read would fail. */
+/** Returns the lost defaults and fields, or `undefined` without a report. They hold even a sole instance, because no read would reveal them. */
 function lossesIn(
   release: Release,
   report: Report | undefined,
   { schemas = [], begun, isRestored }: Situation,
 ): readonly string[] | undefined {
   if (schemas.length === 0) return [];
-  // The edits since a backup have passed this check before, but a migration cannot be taken back.
+  // A restored release can be many deployments old, and those have passed this check. Only new migrations count, as they are irreversible.
   const tables = isRestored ? newMigrationsIn(release, begun) : release.tables;
   return report?.findings
     .filter(

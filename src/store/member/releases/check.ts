@@ -40,20 +40,20 @@ import type { Coverage, Question, Reading, Sample } from "./samples.ts";
 /** Maximum number of findings of each kind about the rows of a table. One more says that there are others. */
 const MAX_FINDINGS = 20;
 
-/** Length of the rows after which a message to the leader takes no further one. */
+/** A batch of rows for the leader ends as soon as it exceeds this length. */
 const BATCH_LENGTH = 64 * 1024;
 
 /** Number of rows of each table whose defaults are compared before an instance can say ready, if no other one serves. */
 const FIRST_ROWS = 1000;
 
-/** A new migration runs twice on this many rows. After them, it does so on each new shape and on one row in `REPEAT_EVERY`. */
+/** To detect random results, a new migration runs twice on this many rows, and then only on samples and one row in `REPEAT_EVERY`. */
 const REPEATED_ROWS = 10_000;
 const REPEAT_EVERY = 17;
 
 const OR_ACCEPT = 'Otherwise, as in a rollback, run "quorate release accept"';
 const WAY_BACK = "give the old code that migration, followed by one that reverses it";
 
-/** Two immediate runs of a default or a migration with `new Date()` almost always agree. */
+/** Delay before a default or a migration runs again. Without it, two results that use `new Date()` would almost always be equal. */
 export const SECOND_RUN_AFTER_MS = 1000;
 
 const findingRule = fields({
@@ -67,7 +67,7 @@ const findingRule = fields({
   key: optional(anyText),
   lastKey: optional(anyText),
   rows: natural,
-  /** A hash of the old and the new default, so that an accepted change excuses its reversal, but not the next one. Missing for a random default. */
+  /** Hash of the old and the new default, in any order: a change and its reversal count as the same finding. Missing for a random default. */
   values: optional(natural),
 });
 
@@ -130,7 +130,7 @@ export class Check {
     return `${activity} rows of ${table}: ${rows} so far`;
   }
 
-  /** Looks for renamed modules and tables, and tries the new migrations on all rows. Returns an early report, if `rows` is not needed for one. */
+  /** Looks for renamed modules and tables, and tries the new migrations on all rows. Returns the result of `#preview`. */
   async changes(): Promise<Report | undefined> {
     const missing = missingMigration(this.#release, this.#source.record);
     if (missing !== undefined) this.#add("change", missing);
@@ -157,7 +157,7 @@ export class Check {
     await this.#awaitSecondRun();
     for (const sample of this.#samples) {
       this.#checkMigrations(sample, true);
-      // The summary of the old schema can lack a default.
+      // Without a leader, only the summary describes the old schema, and it can lack a default that a migration relies on.
       for (const name of this.#source.leader ? [] : missedIn(sample)) {
         const text = `a migration reads ${tableName(sample.table.prefix)}.${name}, which rows lack`;
         this.#add("hint", `${text}: if the old schema has a default, fill it in first`, sample.key);
@@ -167,8 +167,8 @@ export class Check {
   }
 
   /**
-   * Reports what is known without a leader and without a long scan, unless only later rows need a default of the former schema. It keeps
-   * none of its findings, because `rows` looks more closely.
+   * Returns an early report from the first rows of each table, without asking the leader. Returns `undefined` if those rows do not exercise all
+   * defaults of the former schema. The findings are not kept, because `rows` repeats the check more thoroughly.
    */
   async #preview(): Promise<Report | undefined> {
     const [findings, counts, samples] = [
@@ -204,7 +204,7 @@ export class Check {
     if (leftMs > 0) await pause(this.#clock, Math.ceil(leftMs));
   }
 
-  /** The identities of the indexes whose tables have new migrations, which have changed no entry in `changes`. */
+  /** The identities of the indexes that the dry run in `changes` has left unchanged, although their tables have new migrations. */
   get kept(): readonly string[] {
     const tried = this.#release.indexes.filter((each) => this.#migrating.has(prefixOf(each)));
     return tried.map(identityOf).filter((each) => !this.#moved.has(each));
@@ -501,7 +501,7 @@ function kindOf(value: StoredValue): string | undefined {
   return { "{": "an object", "[": "an array" }[value.json.charAt(0)];
 }
 
-/** Two of a million texts get the same 53 bits once in 20,000 checks. */
+/** Returns a hash of 53 bits. With a million texts, about one check in 20,000 has a collision. */
 function hashOf(text: string): number {
   return Number(createHash("sha256").update(text).digest().readBigUInt64BE() >> 11n);
 }

@@ -18,7 +18,7 @@ import type { StoreMachine } from "../state-machine.ts";
 import type { Rollout } from "./rollout.ts";
 import type { ExtendedCluster } from "../../../raft/interfaces/extension.ts";
 
-/** Time in milliseconds for which the constraints of a silent instance hold. After a pause, it writes at once. */
+/** Time in milliseconds for which a silent instance's constraints stay enforced. It may only be paused, and then writes when it resumes. */
 const PAUSE_MS = 10_000;
 
 type State = Pick<StoreMachine, "releases" | "indexes">;
@@ -130,8 +130,9 @@ export class IndexSteps {
       refusedIn = host.state.currentTerm;
     };
     const handler = { completed: () => undefined, failed };
-    // A follower's declaration would be refused each time, and could leave no room for the command that must get the redirect.
-    // Without a leader, commands wait for the election. But a member that is cut off never gets further than asking for pre-votes.
+    // Only a member that may become leader proposes the release. A follower's proposal would always be refused, and could crowd out the
+    // client's command, which needs the redirect. Without a leader, commands wait for the election, so the member tries. It stops after a
+    // refusal in this term, because a member that is cut off stays in the pre-vote phase forever.
     const mayLead = (): boolean => {
       const { role, leader, currentTerm } = host.state;
       if (host.isLeader || role === "candidate") return true;
@@ -158,7 +159,7 @@ export class IndexSteps {
   describe(): string {
     const remarks = this.#state.indexes.all.flatMap((index) => {
       const text = describeIndex(index);
-      // It then names the keys of rows.
+      // With obstacles, the text contains keys of rows, which are private.
       return text && index.obstacles.length > 0 ? privateText("RAFT_CONFLICT", text) : (text ?? []);
     });
     return remarks.length === 0 ? "" : `reports that ${remarks.join("; ")}`;
@@ -168,7 +169,7 @@ export class IndexSteps {
     const former = this.#logged;
     this.#logged = new Map();
     for (const index of this.#state.indexes.all) {
-      // Only a leader with the active release knows whether a migration changes the index, and this one is about to hand over.
+      // This leader lacks the active release, so it cannot know whether the migration changes the index. It will soon hand over.
       if (index.awaitsMigration && !this.#rollout.isActive) continue;
       const isBuilding = index.state === "building";
       const line = isBuilding ? `builds the index ${labelOf(index)}` : describeIndex(index);

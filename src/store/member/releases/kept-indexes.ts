@@ -29,7 +29,7 @@ export class KeptIndexes {
   #run: { kept?: readonly string[]; readonly moved: Set<string> } | undefined;
   readonly #untried: KeyChange[] = [];
 
-  /** `repeat` asks for a new dry run. It may do nothing, because each read that lacks one asks again. */
+  /** `repeat` asks for a new dry run. It may ignore the request, because each read asks again until a dry run has finished. */
   constructor(modules: readonly Module[], releases: Releases, clock: Clock, repeat: () => void) {
     this.#tables = modules
       .flatMap(tablesIn)
@@ -50,7 +50,7 @@ export class KeptIndexes {
     const table = this.#tables.find(({ prefix }) => prefix === index.prefix);
     if (!table || !this.#isAhead(table) || lastMigrationOf(table) !== migration) return false;
     if (this.#run?.kept === undefined) this.#clock.defer(this.#repeatIfNeeded);
-    // Under steady writes, a read would always find some untried ones.
+    // Under steady writes, some changes are always untried, and `has` would never return true.
     this.#trySome();
     return this.has(index);
   }

@@ -48,7 +48,7 @@ export class MigrationSteps {
   commandDue(cluster: ExtendedCluster): Step | undefined {
     if (this.#isBusy) return undefined;
     const step = this.#prepared.shift();
-    // Other commands then get their turn within the same heartbeat.
+    // `callSoon` lets other due commands follow without waiting for the next heartbeat.
     if (step !== undefined) cluster.callSoon?.();
     else if (this.#runner.rollout.isActive && this.#releases.passes.length > 0)
       void this.#prepareAll(cluster);
@@ -77,7 +77,10 @@ export class MigrationSteps {
     this.#lastStart = start;
   }
 
-  /** A new leader repeats a pass with failed rows, because its code may be corrected. A repeat also finds the next rows to list. */
+  /**
+   * Returns whether a pass needs a step. A finished pass with failed rows is repeated by each new leader, whose code may be corrected. It is
+   * also repeated when all listed failures are repaired, to find the next ones.
+   */
   async #isDue(pass: Pass, cluster: ExtendedCluster): Promise<boolean> {
     if (pass.next === undefined && pass.failedRows === 0) return false;
     if (pass.next !== undefined || pass.term !== cluster.term) return true;

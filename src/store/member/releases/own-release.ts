@@ -119,12 +119,12 @@ export class OwnRelease implements Announcer {
     else if (this.waitingFor !== former)
       member.logger.error(`is not ready, because ${this.waitingFor}`);
     else if (former === undefined) this.#logProgress(member.logger);
-    // The answers of the leader take the place of a timer.
+    // The leader keeps answering until this member is ready, so the next check needs no timer.
     if (this.#clock.now() >= this.#checkAt && (this.#report?.isDone !== true || !this.isReady))
       void this.#check(member, verdict.schemas);
   }
 
-  /** A ready member gets no more answers that would start a check. It stays ready, and keeps its report. */
+  /** Repeats only the dry run, for a ready member. Such a member gets no answers from the leader, so `onAnswer` would never start one. */
   #repeatDryRun(): void {
     if (this.#member && this.#clock.now() >= this.#checkAt)
       void this.#check(this.#member, [], true);

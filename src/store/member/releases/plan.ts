@@ -13,7 +13,7 @@ import { isDeepStrictEqual } from "node:util";
 import { missingIn, newMigrationsIn } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 
-/** A release that has fallen silent twice within this many milliseconds cannot return through its new commands. Once may be a restart. */
+/** If a release falls silent twice within this many milliseconds, calls of its new commands do not activate it. Once may be a restart. */
 const DISTRUST_MS = 600_000;
 
 /** A member that has modules, or may have some. */
@@ -57,7 +57,7 @@ export function successorsIn(view: View): readonly Successor[] {
     .filter(({ id, tables }) => id !== active?.id && missingIn(tables, begun) === undefined)
     .filter((each) => !migrates(each) || !isHeld(each))
     .toSorted((a, b) => countOf(b) - countOf(a) || Number(migrates(a)) - Number(migrates(b)));
-  // One leader runs all commands, so a subset of the modules would stop those of the others.
+  // The leader runs all commands. So a release yields to a rival with more modules, whose additional commands would otherwise fail.
   const yields = (release: Release, rivals: readonly Release[]): boolean =>
     !view.isStuck && release.id !== view.promoted && rivals.some((each) => isSubset(release, each));
   const holders = instances.filter(({ release }) => !release || release.id === active?.id);
@@ -74,7 +74,7 @@ export function successorsIn(view: View): readonly Successor[] {
       .filter((each) => active === undefined || !yields(each, fit))
       .map((release) => ({ release, why, isLost: holders.length > 0 }));
   }
-  // Starting instances have no say yet, unless they have something to lose: a restart must not tip the balance.
+  // A starting instance counts only if it may have the active release or a migration affects it. A restart must not change the majority.
   const counted = instances.filter(
     (each) => each.isReady || each.isSilent || holders.includes(each),
   );

@@ -147,7 +147,7 @@ export class Rollout {
     if (members === undefined) return undefined;
     if (term !== this.#term) this.#ledSince = time;
     if (term !== this.#term || this.isActive) this.#servedAt = time;
-    // A member also applies old decisions, for example after a restart.
+    // A member applies old promotions again, for example after a restart. So only those of the present term count.
     if (term !== this.#term) this.#promoted = undefined;
     [this.#term, this.#time] = [term, time];
     for (const [name, at] of this.#calledAt)
@@ -199,13 +199,14 @@ export class Rollout {
     if (!this.isActive || active === undefined) return undefined;
     const schemas = this.#newSummaries(instances);
     if (this.record.term === term && schemas === undefined) return undefined;
-    // Its stamp would otherwise also date the last commands before an outage, which have the same cluster time.
+    // Waits until the cluster time has advanced. This command can carry a new wall-time stamp, which dates all commands from its cluster time
+    // on. Cluster time stands still during an outage, so the last commands before the outage would get dates after it.
     if (time === this.#ledSince) return undefined;
     callSoon?.();
     return { type: "take-over", term, ...(schemas && { schemas }) };
   }
 
-  /** Returns the summaries of the schemas if they have changed. The instance that has started last has seen most of what older code wrote. */
+  /** Returns the schema summaries if they have changed. Uses the newest instance, whose check has seen the most rows written by older code. */
   #newSummaries(instances: readonly KnownInstance[]): Report["schemas"] | undefined {
     const { active, schemas: former = [] } = this.record;
     const own = instances
@@ -228,7 +229,7 @@ export class Rollout {
         (releases.isMigrating(prefixOf(index)) && indexIn(all, index)?.awaitsMigration !== false);
       return { ...index, isEnforced: true, awaitsMigration };
     });
-    // Clients can still read the indexes that this release lacks.
+    // Indexes that this release lacks must also wait for its migrations, because clients can still read them.
     const migrated = newMigrationsIn(release, this.record.begun).map(({ prefix }) => prefix);
     for (const index of all)
       if (index.state !== "dropping" && migrated.includes(prefixOf(index)))
@@ -312,7 +313,7 @@ export class Rollout {
       isInvalidRow: this.#isInvalidRow,
     });
     const mayPass = findings?.length === 0;
-    // Its first write must already meet its constraints.
+    // The instance passes only when its indexes are enforced, so that even its first write is checked against them.
     const isGuarded = release.indexes.every(
       (each) => indexIn(indexes, each)?.isEnforced || !hasRowsOf(release, each, record),
     );

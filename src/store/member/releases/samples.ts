@@ -25,7 +25,7 @@ const MAX_FIELDS = 200;
 /** Maximum length of the defaults in a summary, as JSON. */
 const SUMMARY_LENGTH = 8192;
 
-/** Matches a date, a year or a timestamp. Such a default can come from the clock, and must not hold a restart on the next day. */
+/** Matches a date, a year or a timestamp. Such a default may come from the clock, so a new value must not hold a restarted instance. */
 const MOMENT = /\$date|\b20[2-9]\d\b|\d{10}/;
 
 const declarations = new WeakMap<object, readonly string[]>();
@@ -43,7 +43,7 @@ export interface Sample {
   readonly found: Inspection;
 }
 
-/** Whether a scan has read all rows, and the `index` for its `SchemaSummary`. */
+/** Whether a scan has read all rows, and the highest `modifiedIndex` among them. `index` is `undefined` if a row needed a migration. */
 export interface Coverage {
   isWhole: boolean;
   index: number | undefined;
@@ -82,7 +82,10 @@ export class Shapes {
   /** For each path, the fields in the last sample. Most rows have these, and comparing them is cheaper than a search in `#seen`. */
   readonly #taken = new Map<string, readonly string[]>();
 
-  /** Each reason has its own limit, so that many shapes do not crowd out the only row that lacks a field. `data` is the stored row. */
+  /**
+   * Returns whether to keep a row as a sample. `data` is the stored row. Each reason for keeping a row has its own limit, so that many shapes
+   * do not crowd out the only row that lacks a field.
+   */
   takes(sample: Sample, data: unknown, summary: SchemaSummary | undefined): boolean {
     const { key, found } = sample;
     const { defaults = [], steps } = found;
@@ -148,7 +151,7 @@ export function readingOf(table: ModuleTable, question: Question): Reading | und
     ...stripped.filter(isShown),
     ...unchecked.filter((path) => isShown(path) && checksAny(table, data, [path])),
   ];
-  // A random default has no value to lose.
+  // The second read filters out random defaults, which have no fixed value that new code could lose.
   const again = fitOf(table, "", data).marked;
   const defaults = found.defaults?.filter(([path, each]) => isSame(each, valueAt(again, path)));
   return {
@@ -170,7 +173,7 @@ export function summarize(
   const [passed, declared] = [table.migrations.length, declaredIn(table)];
   const summary = { prefix: table.prefix, passed, declared, wereOptional: [], defaults: [] };
   const found = samples.flatMap((each) => listed(each.found.defaults, true));
-  // A row that is unread, or imported later, can need the other defaults.
+  // Also finds the defaults that no sample has needed, by removing one field at a time. Unread or later rows can need them.
   const row = samples[0]?.found.output;
   const unused = Object.keys(isPlainObject(row) ? row : {})
     .slice(0, MAX_FIELDS)
@@ -184,7 +187,7 @@ export function summarize(
   ];
   let length = 0;
   const fitting = all.filter((each) => (length += JSON.stringify(each).length) <= SUMMARY_LENGTH);
-  // The summary must not hold the code that it describes, whose defaults can be random or depend on other fields.
+  // A default that is random or depends on other fields is marked as unsure. Otherwise the summary would hold the very code it describes.
   const varying = samples.flatMap((sample) => {
     const reading = readingFrom({ ...summary, defaults: fitting }, sample);
     return reading ? compare(sample, reading, new Set()).lost.map(({ name }) => name) : [];
@@ -209,7 +212,7 @@ export function readingFrom(summary: SchemaSummary, sample: Sample): Reading | u
   if (stored === undefined) return undefined;
   const data = fromStored(stored);
   const missed = missedIn({ ...sample, value: stored, passed: summary.passed });
-  // Without a new migration, this may be a restart of the same code.
+  // Without a new migration, this may be a restart of the same code. So newer rows and defaults from the clock do not count.
   const counts = ({ json }: SchemaSummary["defaults"][number]): boolean =>
     table.migrations.length > summary.passed ||
     (modifiedIndex <= (summary.index ?? Infinity) && !MOMENT.test(json));
@@ -298,7 +301,7 @@ export function coversSummary({ defaults }: SchemaSummary, samples: readonly Sam
  */
 function effectsOf(summary: SchemaSummary, { table, key, value, passed, found }: Sample): string[] {
   const stored = [value, ...(found.steps ?? [])][summary.passed - passed];
-  // A default that the own schema fills in is a trait already.
+  // Skips the defaults that the own schema fills in, because `Shapes.takes` already samples rows for those.
   const own = found.steps ? [] : (found.defaults ?? []).map(([path]) => nameOf(path));
   const open = summary.defaults.filter(({ path }) => !own.includes(nameOf(path)));
   if (stored === undefined || open.length === 0) return [];
@@ -377,7 +380,7 @@ function missedBy(run: (row: never) => unknown, row: object): readonly string[] 
   return [...names];
 }
 
-/** Returns whether a schema declares one of these fields. It then refuses a symbol there. */
+/** Returns whether a schema validates one of these fields. The test puts a symbol into each field, which a validating schema refuses. */
 function checksAny(table: ModuleTable, data: unknown, paths: readonly Path[]): boolean {
   const symbols = paths.map((path): Field => [path, Symbol("probe")]);
   return fitOf(table, "", withFields(snapshotOf(bare(data)), symbols)).problem !== undefined;
@@ -413,7 +416,7 @@ function fieldsIn(data: unknown): readonly Field[] {
   return all.slice(1);
 }
 
-/** Lists the path, the fields and the depth (up to 2) of each object. A field that is `null` has another name. */
+/** Lists the path, the fields and the depth (up to 2) of each object. A `null` field gets the suffix "?", so it counts as another shape. */
 function objectsIn(data: unknown, path: string, depth: number, all: [string, string[], number][]) {
   if (Array.isArray(data)) for (const item of data) objectsIn(item, path, depth, all);
   else if (isPlainObject(data)) {

@@ -1,8 +1,8 @@
 /**
  * The history of a member: its recent changes, and the keys of many more.
  *
- * Large values fill the memory for changes within seconds. With only these, each idle watch would have to learn a new position just as often,
- * and thousands of them would keep a member busy. But the keys are enough to show that a watch has missed nothing.
+ * Large values fill the memory for changes within seconds. Without the keys, each idle watch would need a new position just as often, and
+ * thousands of watches would keep a member busy. The keys last longer, and are enough to show that a watch has missed nothing.
  */
 
 import { decode, encode } from "../../../raft/codec/msgpack.ts";

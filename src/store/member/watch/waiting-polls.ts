@@ -23,7 +23,7 @@ export const PROGRESS_EVERY_MS = 10_000;
 const STEP_MS = 10;
 const MAX_STEPS = 500;
 
-/** A poll ends with its step when this share of the history has been written since it began, and at once at the second share. */
+/** Once the share `OLD` of the history was written since a poll began, the poll ends with the next step. At `URGENT`, it ends at once. */
 const [OLD, URGENT] = [0.5, 0.85];
 
 /** Memory in bytes that a change takes up in addition to its encoded form. */
@@ -117,7 +117,7 @@ export class WaitingPolls {
       );
     this.#due = [];
     this.#collectedBytes = 0;
-    // A client that loses its connection now would otherwise have to continue from changes that are forgotten soon.
+    // Ends old polls early. Otherwise the history could soon drop their positions, and a client that reconnects would have to reload.
     const { first } = this.#groups;
     if (first !== undefined && this.#recent.ageOf(first.mark) > OLD) this.#endOverdue();
   }

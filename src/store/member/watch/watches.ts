@@ -18,7 +18,7 @@ import { WaitingPolls } from "./waiting-polls.ts";
 export class Watches {
   readonly #recent: History;
   readonly #waiting: WaitingPolls;
-  /** Each client gets a copy of its own of a large answer. */
+  /** Maximum size of an answer. It is limited because each client gets its own copy. */
   readonly #maxBytes: number;
   readonly #pace: Pace;
   readonly #begunFor: (key: string) => ChangesAnswer["begun"];

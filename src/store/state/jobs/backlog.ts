@@ -22,7 +22,7 @@ export class Backlog {
   readonly #ready: ReadyJobs;
   readonly #delayed: DelayedJobs;
   readonly #budget: Budget;
-  /** For each key of jobs, the number of delayed jobs that have no place in its line yet. They share the lane of one priority, so that they wake in order. */
+  /** For each job key, the number of delayed jobs that have not joined its line yet. They all wait in one `lane`, so that they wake in order. */
   readonly #expected: StateTable<readonly [count: number, lane: JobPriority]>;
 
   constructor(tables: Tables, { records, delayed }: Context, budget: Budget) {

@@ -51,7 +51,7 @@ export class Children {
     for (const given of entries) {
       const { kind, type, job, child } = given;
       const isNew = kind === "child" && job !== undefined;
-      // The worker sends these children again, so they keep their order, and only the first one needs an entry.
+      // After a queue was full, its later children are skipped to keep their order. The worker sends them again.
       if (isNew && fullQueues.has(job.queue)) continue;
       const entry: NewEntry = isNew ? this.#start(jobKey, line, given, job, moment) : given;
       if (isNew && entry.type === "retried") {
@@ -89,10 +89,10 @@ export class Children {
     const head = journals.open(owner);
     const { queue, id } = owner;
     const parent = { queue, id, name, journal: head.id };
-    // A queue that is full of waiting parents would otherwise never have room again.
+    // A child may exceed the limit of an ancestor's queue. Otherwise a queue that is full of waiting parents would be stuck forever.
     const isStuck = inQueue.length > 0 && refusalBy(records.queues.get(job.queue)) !== undefined;
     const mayExceed = isStuck && !(head.surplus && this.#find(head.surplus));
-    // Children that leave grandchildren behind need a bound. It rises with each generation, so that the last one finds room.
+    // The excess needs a bound, because a child can end before its own children. The bound rises with the depth, so the deepest child fits.
     const extra = mayExceed ? inQueue.length * tables.bounds.surplusJobs : 0;
     const group = job.group ?? owner.group;
     const result = intake.enqueue({ ...job, group, replace: undefined, parent }, moment, extra);
@@ -121,7 +121,7 @@ export class Children {
     const outcome = { name: link.name, ...ended, wallTime: wallTime.at(time) };
     const head = journals.addOutcome(dead?.letter ?? records.jobs.linked(jobKey), outcome, time);
     dead?.save();
-    // Otherwise a parent of thousands would replay its journal without a pause.
+    // A parent with a long journal wakes after a delay. Otherwise it would replay the journal for each of thousands of children.
     const isLarge = atLimit("promptEntries", head.length > tables.bounds.promptEntries);
     const canWait = isLarge && ended.type === "done" && head.children !== 0;
     intake.wake(jobKey, link.journal, moment, canWait ? Math.ceil(head.length / 5) : 0);

@@ -94,7 +94,7 @@ export class DelayedJobs {
 
     const due: { age: number; rank: string; key: string }[] = [];
     const turns = [...lanes.values()];
-    // The loop comes back to a lane that it has added again.
+    // Round robin: a lane is appended to `turns` again after its turn, and this loop then reaches it again.
     for (const lane of turns) {
       const [list] = lane.filter((each) => ageOf(each) >= 0).toSorted(byAge);
       if (list === undefined || due.length === limit) continue;

@@ -41,7 +41,7 @@ export class ParkedJobs {
   readonly #context: Context;
   readonly #records: JobRecords;
   readonly #workers: Workers;
-  /** The first cluster time after the last `wake` of each kind. An attempt that began before it may have missed the change, even if it parks later. */
+  /** For each kind, the cluster time just after the last `wake`. A job whose attempt began earlier runs again, even if it parks later. */
   readonly #marks: StateTable<number>;
 
   constructor(context: Context, workers: Workers) {
@@ -56,7 +56,7 @@ export class ParkedJobs {
     const job = this.#records.jobs.linked(jobKey);
     const { isMismatch, isInvalidRow = false, isSpent = false } = end;
     if (!isMismatch) job.parkings = (job.parkings ?? 0) + 1;
-    // A mismatch has done nothing, so the job goes on waiting for the same thing.
+    // A worker that finds a mismatch has run nothing. So a job that was parked before keeps its original condition for waking.
     job.parking =
       isMismatch && job.parking
         ? { ...job.parking, tried: [...job.parking.tried.filter(this.#exists), worker] }
@@ -132,7 +132,7 @@ export class ParkedJobs {
   #nextCursor(queue: Queue, time: number): string | undefined {
     const { cursors, last } = this.#records.parked.read(queue.name);
     if (cursors[SWEEP] !== last) return SWEEP;
-    // Suspects go first, and other jobs get each second start of each worker.
+    // No parked job starts while a suspect waits. If other jobs are ready, parked jobs get only every second start of a worker.
     if (queue.hold !== undefined) return undefined;
     const hasTurn = (key: string): boolean =>
       this.#records.workers.read(key).claims % 2 === 0 || !queue.ready.some(hasJobs);

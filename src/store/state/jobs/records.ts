@@ -39,7 +39,7 @@ export interface Queue extends Mutable<Omit<QueueReport, Derived>>, Pace {
   readonly ready: readonly Level[];
   /** Keys of the workers that can run further jobs. They take turns, beginning with the first one. */
   free: string[];
-  /** The number of workers with each `migrations`, without those that are away or stopping. */
+  /** For each value of `Worker.migrations`, the number of workers that have it. Workers that are away or stopping do not count. */
   crews?: readonly (readonly [migrations: string, workers: number])[];
   /** Number of jobs that were added or became ready since the queue exists. */
   order: number;
@@ -404,7 +404,7 @@ export function changeSettings(settings: QueueSettings, changes: SettingsChanges
     const value = changes[name];
     if (value !== undefined) Reflect.set(settings, name, value ?? DEFAULT_SETTINGS[name]);
   }
-  // The old maximum must not take away the effect of a longer back-off.
+  // Raises `maxMs` to a new `baseMs`, because the old maximum would otherwise cap the longer back-off.
   if (changes.maxMs === undefined)
     Object.assign(settings, { maxMs: Math.max(settings.maxMs, changes.baseMs ?? 0) });
 }

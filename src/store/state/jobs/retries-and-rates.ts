@@ -60,7 +60,7 @@ export function nextStart(queue: PacedQueue, time: number, saved?: SavedStart): 
   const { isPaused, running, maxRunning } = queue;
   const isOther = typeof saved === "number";
   if (isPaused || running + Number(isOther) >= maxRunning) return Infinity;
-  // The suspect can wait for a start that stops counting in time.
+  // Another job must leave room for the suspect only if its start would still count against the rate limit when the suspect's wait ends.
   const isScarce = isOther && endOfCount(time, queue.rateLimit?.perMs ?? 0) > saved;
   const pacedAt = nextPacedStart(queue, Number(isScarce));
   if (pacedAt > time) return pacedAt;

@@ -11,7 +11,7 @@ import { plainCodec } from "../record-codecs.ts";
 import type { UndoableTables } from "../undoable-tables.ts";
 import type { JobRecords, Queue } from "./records.ts";
 
-/** A step ends with the queue that reaches this cost. A job that may start costs 1. It must be the same on all members. */
+/** A step wakes queues until it has this cost. Each job that may start costs 1. The value must be the same on all members. */
 const MAX_STEP_COST = 2000;
 const QUEUE_COST = 8;
 
@@ -21,7 +21,7 @@ const KEY = "count";
 export class WakeUps {
   /** The cluster times for which queues wait. */
   readonly deadlines: Deadlines;
-  /** The queues that wait for an event. Its number takes the place of the time. */
+  /** The queues that wait for an event. The `time` of each deadline is the number of that event. */
   readonly #listeners: Deadlines;
   readonly #events: StateTable<number>;
   readonly #records: JobRecords;

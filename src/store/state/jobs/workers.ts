@@ -176,7 +176,7 @@ export class Workers {
     return !isAlive && this.#records.workers.get(workerKey) !== undefined;
   }
 
-  /** Returns false if a worker has migrations that do not fit, while one with fitting ones serves its queue. It would run handlers, and fail to write. */
+  /** Returns false if the worker's migrations do not fit the active release, and another worker's do. Its handlers would fail to write. */
   mayServe({ crews }: Readonly<Queue>, workerKey: string): boolean {
     if (crews === undefined || crews.length < 2) return true;
     const [{ releases }, { migrations }] = [this.#context, this.#records.workers.read(workerKey)];
@@ -262,7 +262,7 @@ export class Workers {
     this.#count(queue, worker, 1);
     if (hasPlace(worker) === hadPlace) return worker;
     if (!hadPlace) queue.free.push(workerKey);
-    // An overdue worker can be missing.
+    // A worker whose lease is overdue may have been removed from `free` already.
     else if (queue.free.includes(workerKey)) queue.free.splice(queue.free.indexOf(workerKey), 1);
     return worker;
   }
