@@ -24,7 +24,7 @@ const BREAK_TURNS = 3;
 const MAX_HOLD_MS = 1000;
 const CHECK_AFTER_MS = 2;
 
-/** Maximum number of deferred callbacks. Those that are left at a break are wasted, so one for each waiting piece would take quadratic time. */
+/** Maximum number of deferred callbacks. A break wastes the pending ones, so deferring one per waiting piece would take quadratic time. */
 const MAX_DEFERRED = 2048;
 
 /** A lease that is in use. */

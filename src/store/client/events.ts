@@ -26,7 +26,7 @@ export class Events<Event> implements AsyncIterableIterator<Event, undefined> {
   async next(): Promise<IteratorResult<Event, undefined>> {
     const end = (): void => this.#ending.abort();
     if (this.#signal?.aborted === true) end();
-    // Only while a call is waiting, because the caller may never call again.
+    // Listens to the signal only during this call. The caller may never call again, and the listener would then leak.
     const ignore = this.#signal && onAbort(this.#signal, end);
     try {
       return await this.#events.next();

@@ -69,7 +69,7 @@ export class InProcessReads implements Shortcuts {
   #queries: OwnQueries | undefined;
   /** Number of calls that `#queries` has yet to answer. */
   #running = 0;
-  /** Whether the last read was alone, and has found no long value. Reads that come together share one message of the local member. */
+  /** Whether the last read ran alone and found a short value. If so, the next lone read may go straight to the leader. */
   #wasLight = false;
   #directPausedUntil = -Infinity;
   /** The last value of `RELEASE_KEY`, as text and parsed. */
@@ -223,7 +223,7 @@ export class InProcessReads implements Shortcuts {
     return uid === "" || cluster.uid === "" || cluster.uid === uid ? member : undefined;
   }
 
-  /** A leader that has no room for this client, or whose state machine is busy, still confirms the reads of the local member. */
+  /** Reads from the leader, and falls back to the local member. An overloaded or busy leader still confirms that member's reads. */
   #askLeader<Value>(
     member: OwnMember,
     key: string,
@@ -280,7 +280,7 @@ export class InProcessReads implements Shortcuts {
   ): Promise<Found | undefined> {
     const { board } = member;
     const [slot, kept] = [board.slotOf(key), member.kept(key)];
-    // A local read cannot tell how long such a key lasts.
+    // A cached key that expires and has not changed is not reloaded, because a local read cannot tell its remaining lifetime.
     const stillExpires =
       kept !== undefined && kept.safeUntil < Infinity && board.isUnchanged(slot, kept.index);
     const isLikely =
@@ -335,7 +335,7 @@ export class InProcessReads implements Shortcuts {
       const result = withoutContext(() => query(context as never, ...given));
       if (isPromise(result)) {
         this.#asynchronous.add(query);
-        // It has no further reads, so it may fail.
+        // The query is dropped, and its next read will throw. That rejection must not end the process.
         result.then(undefined, () => undefined);
         end = { run: undefined };
       }

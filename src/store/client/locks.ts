@@ -203,7 +203,7 @@ export class LockRequests {
     const problem = `did not get the lock ${format(lock.name)}`;
     const limit = this.#leases.scopeOf(options, problem);
     try {
-      // A call that waits gets the lock after its release anyway.
+      // `tryAcquire` must not fail because this client's own release is still in flight. A waiting call gets the lock after it anyway.
       if (!wait) await limit.race(this.#released(lock.name));
       for (let attempt = 1; attempt <= MAX_ATTEMPTS; attempt += 1) {
         const lease = await this.#leases.own(limit);

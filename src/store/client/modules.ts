@@ -126,7 +126,7 @@ function methodOf(
   const run = async (given: unknown[], known?: { readonly stack?: string }): Promise<unknown> => {
     const call = callOf(module.name, name, given);
     const answered = atOnce?.(call);
-    // Later, the stack only has those callers that await this call. A query from memory never fails, and takes less time than one frame.
+    // Captures the caller before the first `await` loses it. Queries from memory skip this: they never fail, and are faster than a capture.
     const caller = known ?? (answered === undefined ? callerOf(method) : {});
     const outcome = await (answered ?? send(call));
     if (outcome.type === "not-yet") throw notYetError(outcome);

@@ -72,8 +72,8 @@ export class NearbyQueries {
   }
 
   /**
-   * Reads an index the usual way. If that member has other migrations, asks the own one at once, because it may know that the caller's
-   * migrations change no entry. Tables keep their migrations forever, so asking it first would also affect the reads between rollouts.
+   * Reads an index the usual way. If the answering member has other migrations, asks the caller's own member, which may know that they change
+   * no entry. Asking the own member first would reroute all reads of tables that have ever had a migration.
    */
   async readIndex<Value extends { readonly answer: unknown }>(
     query: unknown,

@@ -116,7 +116,7 @@ export class OwnMember implements MirrorLink {
   isCurrent({ slot, index, safeUntil, askedAt, expiresInMs = 0 }: Found, now: number): boolean {
     if (!this.board.isUnchanged(slot, index)) return false;
     if (safeUntil === Infinity) return true;
-    // The first check keeps the order of the log. The second one keeps the lifetime while the leader is late.
+    // No log entry may have expired the key. The local clock is checked too, because the leader can be late with that entry.
     return this.board.spares(index, safeUntil) && now < askedAt + SHARE_OF_LIFETIME * expiresInMs;
   }
 
@@ -130,7 +130,7 @@ export class OwnMember implements MirrorLink {
   }
 
   keep(key: string, found: Found): void {
-    // Such a value is never used. Its entry only says that it is of no use to load it.
+    // A value with `safeUntil` 0 is never current. Its entry is kept without the value, so that the key is not loaded again in vain.
     const value = found.safeUntil === 0 ? undefined : found.value;
     const length = ENTRY_LENGTH + key.length + (value === undefined ? 0 : lengthOf(value));
     this.#recentLength += length;

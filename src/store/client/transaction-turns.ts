@@ -32,7 +32,7 @@ export interface Seen {
 export interface Place extends QueueTimeout {
   since: number;
   queueTimeoutMs: number;
-  /** When too little of a time limit is left that also counts blocked time. */
+  /** Clock time at which the transaction is refused if it is still waiting. `Infinity` unless its time limit is strict. */
   readonly latest: number;
   readonly key: string;
   /** Ends when the transaction need not wait any longer. */

@@ -285,7 +285,7 @@ export class TransactionCall {
     if (this.#place?.key === key) {
       const { seen } = this.#place;
       this.#place.seen = undefined;
-      // An older state may have been replaced before this transaction started.
+      // Reuses the state only if it was read after this transaction started. An older state could already have been overwritten by then.
       if (seen?.timeline === calls.timeline && seen.started >= this.#number) return seen;
     }
     const { started } = turns;

@@ -247,8 +247,8 @@ export class ChangeReader {
     options: ReadOptions,
   ): Promise<Step | undefined> {
     const query = { type: "changes", ...this.#selection, after: index, wait };
-    // A poll that waits can begin at an older state: it ends when the member learns of a change. This saves a round of heartbeats.
-    // But the member may not have reached an index that this client has not seen itself.
+    // A waiting poll may start from a stale state, because it ends when the member learns of a change. This saves a round of heartbeats.
+    // Without a timeline, the index comes from the caller and the member may not have reached it, so the read must be linearizable.
     const consistency = wait && timeline !== undefined ? "local" : "linearizable";
     const accept = (_: LogIndex, value: unknown) => {
       const { encoded, begun } = value as ChangesAnswer;

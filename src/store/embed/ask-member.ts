@@ -61,7 +61,7 @@ async function askMember(supervisor: Supervised, path: string): Promise<Answer> 
   // Counts attempts and not time, so that a blocked event loop does not count against the member.
   for (let waitedMs = 0; waitedMs < ANSWER_WITHIN_MS; waitedMs += RETRY_MS) {
     const { info, failure } = supervisor;
-    // Strangers may ask, and the message can come from the file of the modules.
+    // The answer has only the error's code. Anyone may ask, and the message could contain text from the application's modules.
     if (failure !== undefined)
       return {
         code: 503,

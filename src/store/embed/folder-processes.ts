@@ -19,7 +19,7 @@ export async function use(data: string): Promise<() => Promise<boolean>> {
   await createFolder(own);
   const unlock = lockFolder(own);
   return async () => {
-    // First, so that one of two processes that end together sees no other.
+    // Unlocks first. If two processes end at the same time, at least one of them then finds that it is the last.
     unlock?.();
     const names = await readdir(users).catch(() => []);
     const used = await Promise.all(names.map((name) => isUsed(join(users, name))));

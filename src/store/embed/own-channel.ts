@@ -49,7 +49,7 @@ export async function withOwnChannel(
     detach?.();
     port1.close();
     orders?.port1.close();
-    // A thread that has crashed could not ask for this.
+    // Closes the database here, because a thread that has crashed cannot ask for that.
     if (thread) await store?.hold();
   }
 }

@@ -39,8 +39,8 @@ function onLostTurn(isRunning: boolean): void {
 }
 
 /**
- * Keeps these rejections from all listeners. The promise of a branch is out of reach. A listener would not help, because many services
- * have one of their own that ends the process.
+ * Hides the rejections of queries from all listeners. We cannot catch them, because a query's inner promises are out of reach. Our own listener
+ * would not help either, because many services have one that ends the process.
  */
 function filterRejections(): void {
   const emit = Reflect.get(process, "emit") as (...given: unknown[]) => boolean;

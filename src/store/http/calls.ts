@@ -105,12 +105,12 @@ export async function nextEvent(
 export async function acquire({ store, startPoll }: Context, command: AcquireCommand) {
   const { name, lease, request, wait } = command;
   const { timeline } = store;
-  // Before the command, because 429 promises that the request has no place. The poll does not abort the command.
+  // The poll starts before the command, because its 429 promises that the request is not queued. The poll does not abort the command.
   const poll = wait ? startPoll() : undefined;
   let { state } = (await store.call(command)).result;
   if (state.status === "waiting" && poll !== undefined) {
     const query = { type: "request", name, lease, request } as const;
-    // The request keeps its place, whatever ends the poll. The next request gets an error that lasts.
+    // Errors are ignored, because the request stays queued whatever ends the poll. If an error persists, the next request reports it.
     const found = await store.wait(query, { signal: poll.signal }, timeline).catch(() => undefined);
     state = found?.answer.state ?? state;
   }

@@ -194,7 +194,7 @@ export class Front {
   }
 
   async #readiness(): Promise<string> {
-    // An overload does not refuse a poll. Otherwise a balancer would remove all busy servers at once.
+    // Uses `wait`, which an overload does not refuse. Otherwise a load balancer would remove all busy servers at once.
     this.#ready ??= this.#store
       .wait(
         { type: "get", key: "_ready" },

@@ -37,7 +37,7 @@ export class Ticks {
       return other() ?? (isDue ? { type: "tick" } : undefined);
     }
     callSoon?.();
-    // Every third turn goes to the other command. With an even period, an index build, which takes every second turn, could starve it.
+    // Every third turn goes to the other command. An index build takes every second turn, so an even period could starve one of the two.
     const command = (this.#turns += 1) % 3 === 0 ? other() : undefined;
     if (command !== undefined) return command;
     const { duePerTick } = tables.bounds;

@@ -334,14 +334,14 @@ function entryRangeOf(index: IndexTarget, options: IndexRangeOptions): EntryRang
   };
 }
 
-/** A cursor begins with a checksum that ties it to its range. That only finds mistakes, but a forged cursor is only another position. */
+/** Encodes a cursor, with a checksum that detects its use with another range. Forging one is harmless: it only selects another position. */
 function cursorOf(index: IndexTarget, equal: string, position: string): string {
   const all = [index.module, index.table, index.kind, index.fields, equal, position];
   return hexOf(crc32(JSON.stringify(all))) + Buffer.from(position).toString("base64url");
 }
 
 function partFor(index: IndexDefinition, at: number, value: unknown): string {
-  // No entry has this part, or a lower one.
+  // `null` sorts below all values, and so matches no entry.
   if (value === null) return "\0";
   // The rest of a longer string changes no comparison with the strings in the index.
   const part = partOf(typeof value === "string" ? value.slice(0, MAX_FIELD_LENGTH + 1) : value);

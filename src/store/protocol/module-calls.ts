@@ -202,7 +202,7 @@ export function notYetIn(given: unknown): NotYet | undefined {
 /** Returns the error of a call that has not run within its time limit. */
 export function notYetError({ reason, message }: NotYet): RaftError {
   const error = rejection(REASONS[reason], message);
-  // These pass without any event that would wake a parked job.
+  // These waits end without an event that would wake a parked job, so the job must be retried instead of parked.
   const isTransient = reason === "expiry" || reason === "leader";
   return isTransient ? Object.defineProperty(error, "isTransient", { value: true }) : error;
 }

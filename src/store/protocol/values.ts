@@ -139,7 +139,7 @@ export function isWellFormed(value: unknown): value is string {
 /** Returns the exclusive upper bound of the range of keys with this prefix. */
 export function endOfPrefix(prefix: string): string {
   const last = prefix.charCodeAt(prefix.length - 1);
-  // From here on, the next code unit can be a lone surrogate, or none at all.
+  // Above U+D7FE, adding 1 could give a lone surrogate or overflow. The prefix is then padded beyond the longest key instead.
   if (last < 0xd7ff) return prefix.slice(0, -1) + String.fromCharCode(last + 1);
   return prefix.padEnd(MAX_KEY_LENGTH + 1, "\uffff");
 }

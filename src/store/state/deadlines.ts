@@ -154,7 +154,7 @@ export class Deadlines {
   #readAhead(): Promise<void> {
     if (this.#reading !== undefined) return this.#reading.done;
     const start = this.#unread;
-    // The read misses deadlines that are set while it runs. With this bound, `#remember` keeps those in memory.
+    // The read misses deadlines that are set while it runs. Raising `#unread` makes `#remember` keep those in memory.
     this.#unread = END;
     const done = this.#read(start);
     done.catch(() => undefined);

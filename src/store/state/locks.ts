@@ -91,7 +91,6 @@ export class Locks {
     if (above > this.#floor) this.#floors.set(FLOOR, (this.#floor = above));
   }
 
-  /** Requests a lock. */
   acquire(command: AcquireCommand, moment: Moment): RequestState {
     const { name, lease, request, mode, permits, wait } = command;
     const reference = { kind: "lock", reference: referenceOf(command) } as const;

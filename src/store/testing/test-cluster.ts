@@ -78,7 +78,7 @@ export interface TestInstance extends Client {
   crash(): Promise<void>;
 }
 
-// Later, this could also copy the fake timers of a test into the named exports of `node:timers`.
+// Runs at import. Later, updating the named exports of built-in modules could also copy a test's fake timers into `node:timers`.
 wrapUuids();
 
 const HOUR_MS = 3_600_000;
@@ -356,7 +356,7 @@ function commandRunner(now: () => number): RunCommands {
     };
     const runAll = (): void => run(onDone);
     try {
-      // In this order, because an interruption skips the `finally` blocks inside of it.
+      // `withTimeAndRandom` must be the outer call, because an interruption skips all `finally` blocks inside the time limit.
       withTimeAndRandom(now, random, () => runWithTimeLimit(runAll, realMs));
       factor = 1;
       return undefined;

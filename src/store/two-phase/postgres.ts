@@ -83,7 +83,7 @@ export function postgresSource<Connection extends PostgresConnection>(
           const result = await guard.run(work);
           await restoreRoles(db, rolesIn(shown));
           const isPrepared = !guard.hasLeft && (await prepareAs(db, `quorate:${id}:${mark}`));
-          // Queries that the function has not awaited can run before that statement.
+          // Checks `hasLeft` again, because a query that `work` has not awaited can end the transaction before `PREPARE` runs.
           if (isPrepared && !guard.hasLeft) return result;
           guard.hasLeft = true;
           throw new Error("the transaction had already ended");

@@ -192,7 +192,7 @@ class RunningCron {
       deadLetter,
       retryAfter,
       progress,
-      // The result of a handler that has read the signal does not count if the lease was given up.
+      // A getter, because reading `job.signal` has an effect: the handler's result then no longer counts if the lease is lost.
       get signal() {
         return job.signal;
       },

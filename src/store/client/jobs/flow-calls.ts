@@ -151,7 +151,7 @@ export class FlowCalls {
     return this.#ended.shift();
   }
 
-  /** Lets all waits reject next, so that the function comes to its end even if another branch has failed. It makes no difference whether their ends are recorded. */
+  /** Makes all waits reject, even those with a recorded end, so that the function ends even if another branch has failed. */
   failWaits({ message, code }: RaftError): void {
     const error = recordedError(code, message);
     const ended = this.#ended.splice(0);

@@ -110,7 +110,7 @@ export class Journal {
     this.#histories.set(keyOf(entry), history);
   }
 
-  /** These waits may have reacted to an error that the function will not get again. */
+  /** Lets a replay skip the waits that began after a failure which is now reset. The function may have opened them only for that error. */
   #forgetWaitsAfter(position: number): void {
     for (const [key, { last, firstPosition }] of this.#histories)
       if (firstPosition > position && (last.kind === "sleep" || last.kind === "receive"))

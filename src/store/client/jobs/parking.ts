@@ -31,7 +31,7 @@ export class Parkings {
     this.#calls = calls;
   }
 
-  /** The end of the attempt, if a step parks the job. The running steps end first. A function that has failed needs only its clean-up. */
+  /** The end of the attempt if a step parks the job. After the function has failed, only clean-up steps and undos can park it. */
   get ofStep(): Parking | undefined {
     const { reason, outcome, steps } = this.#calls;
     for (const [name, parking] of this.steps) {

@@ -30,8 +30,8 @@ export class Recorder {
   /** The id of the journal, the time up to which it was read, and the time of the local clock at that moment. */
   known: Now & Record<"id" | "at", number> = { id: 0, time: 0, wallTime: undefined, at: 0 };
   /**
-   * The steps that were due when this attempt began, until they have ended. Any of them may have ended the previous attempt by killing its
-   * process, so the records of other branches are no progress.
+   * The steps that were due when this attempt began, and have not ended. One of them may have crashed the previous attempt, so no record counts
+   * as progress until the set is empty.
    */
   suspects: Set<string> | undefined;
   /** Whether a signal may have arrived, or a time may have passed. */
@@ -77,7 +77,7 @@ export class Recorder {
     return true;
   }
 
-  /** Lets the end of the job carry the entry of the result that has run ahead, if the job is certain to end as done. Returns whether it is. */
+  /** Leaves the entry from `runAhead` to the command that ends the job, if the job is certain to end as done. Returns whether it did. */
   leaveToEnd(): boolean {
     const { outcome, reason, nextData, open } = this.#calls;
     const hasReturned = "value" in (outcome ?? {}) && reason === undefined;

@@ -9,7 +9,7 @@ export class Replay {
   readonly #unasked: Map<string, Label>;
   /** The names for which the last `ran` was true, with their `insteadOf`, and whether the function has reached that call since. */
   readonly #oldPaths = new Map<string, { readonly next: string; isPast: boolean }>();
-  /** A new call of a step that an old path has kept. The step may have moved, and its new place lacks the guard. */
+  /** A call that would run a step again after `ran` chose its old place. The step has probably moved, and its new place lacks a `ran` check. */
   #repeat: Label | undefined;
 
   constructor(journal: Journal) {

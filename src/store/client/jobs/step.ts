@@ -223,7 +223,7 @@ export class StepAttempt implements StepContext {
     return { kind, name, type: "retried", delayMs, error: textsOf(thrown), tookMs };
   }
 
-  /** Each written row counts as migrated, but the result of an earlier step passes no migration. */
+  /** Throws if an earlier step read this table with other migrations. Its result was never migrated, but a written row counts as migrated. */
   #checkPut({ prefix, migrations }: RowType): void {
     if (this.#reads === undefined || migrations === undefined) return;
     for (const read of this.#journal.reads.values()) {

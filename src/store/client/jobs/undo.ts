@@ -42,7 +42,7 @@ export class Undos {
   reversalOf(name: string): Task | undefined {
     const { options = {} } = this.#steps.get(name) ?? {};
     const end = this.#journal.endOf(name);
-    // Unless it was skipped, a `revertWrites` is newer than an `undo` that is done, and may repeat its writes.
+    // If the `undo` is done and no revert was recorded, `revertWrites` was added by newer code. It could repeat the writes of that `undo`.
     const isOpen = !this.#isUndone(name) || this.#journal.of({ kind: "revert", name });
     const mustRevert = options.revertWrites && end?.type === "done" && isOpen;
     const kind = mustRevert && !this.#isUndone(name, "revert") ? "revert" : "undo";
@@ -87,7 +87,7 @@ export class Undos {
     return this.#skip(entry, step, `fails after a migration (${reasonFrom(step.error)})`);
   }
 
-  /** Each written row counts as migrated. But a row that is put back comes from a recorded result, which passes no migration. */
+  /** Returns why a reversal's writes are unsafe, if they are. For example, an old row from a step's result would count as migrated. */
   #harmOf(task: Task, step: StepAttempt): string | undefined {
     const [migrated, skipped] = [this.#migratedFor(task, step), [...this.#skipped.values()].flat()];
     for (const write of step.tx.operations) {
@@ -119,8 +119,8 @@ export class Undos {
   }
 
   /**
-   * Makes the job a dead letter and returns false, if an `undo` may give back what its step has never taken. Jobs and signals are calls of
-   * other code, which must be able to cope with that anyway.
+   * Makes the job a dead letter and returns false if an `undo` may reverse writes that its step never made. Jobs and signals are allowed,
+   * because their receivers must cope with that case anyway.
    */
   #acceptsWrites({ kind, name, options }: Task, { tx }: StepAttempt): boolean {
     if (kind !== "undo" || options.revertWrites !== undefined) return true;

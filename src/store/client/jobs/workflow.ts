@@ -260,7 +260,7 @@ function limitOf({ timeoutMs, at: moment }: ReceiveOptions): Limit {
   return { at: Math.max(0, moment.getTime()) };
 }
 
-/** A duration is often the rest of a time that may have passed. An error would come back in each replay. */
+/** Treats a negative duration as 0. It often is the time left until a past moment, and an error would recur in each replay. */
 function delayOf(name: string, durationMs: unknown): Limit {
   const isPast = typeof durationMs === "number" && durationMs < 0;
   return { delayMs: isPast ? 0 : delayFrom(name, durationMs as number) };

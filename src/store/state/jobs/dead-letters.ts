@@ -57,7 +57,6 @@ export class DeadLetters {
     this.#ids.set(jobKey, queue.deaths);
   }
 
-  /** Returns the dead letter with this id. */
   find(queue: string, id: string): Found | undefined {
     const position = this.#ids.get(keyOfJob(queue, id));
     if (position === undefined) return undefined;

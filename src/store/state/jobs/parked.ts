@@ -132,7 +132,7 @@ export class ParkedJobs {
   #nextCursor(queue: Queue, time: number): string | undefined {
     const { cursors, last } = this.#records.parked.read(queue.name);
     if (cursors[SWEEP] !== last) return SWEEP;
-    // No parked job starts while a suspect waits. If other jobs are ready, parked jobs get only every second start of a worker.
+    // No parked job starts while a suspect holds a process. If other jobs are ready, parked jobs get only every second start of a worker.
     if (queue.hold !== undefined) return undefined;
     const hasTurn = (key: string): boolean =>
       this.#records.workers.read(key).claims % 2 === 0 || !queue.ready.some(hasJobs);

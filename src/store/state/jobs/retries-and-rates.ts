@@ -79,7 +79,6 @@ export function endOfRest(
   return atLimit("startsPerStep", Math.min(count, running) >= startsPerStep) ? time + REST_MS : 0;
 }
 
-/** Records that a job has started. */
 export function onStart(queue: PacedQueue, time: number): void {
   queue.started += 1;
   queue.step = [time, queue.step[0] === time ? queue.step[1] + 1 : 1];
@@ -97,13 +96,11 @@ export function newPace(time: number): Pace {
   return { started: 0, starts: [], step: [0, 0], finishedAt: time, rampSince: time, failures: 0 };
 }
 
-/** Records that a job has finished. */
 export function onSuccess(queue: Pace, time: number): void {
   queue.finishedAt = time;
   queue.failures = 0;
 }
 
-/** Records that an attempt has failed. */
 export function onFailure(queue: Pace, time: number): void {
   queue.failures += 1;
   if (queue.failures < MAX_FAILURES) return;
