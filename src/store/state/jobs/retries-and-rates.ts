@@ -60,7 +60,7 @@ export function nextStart(queue: PacedQueue, time: number, saved?: SavedStart): 
   const { isPaused, running, maxRunning } = queue;
   const isOther = typeof saved === "number";
   if (isPaused || running + Number(isOther) >= maxRunning) return Infinity;
-  // The suspect can wait for a start that stops counting in time.
+  // Another job must leave room for the suspect only if its start would still count against the rate limit when the suspect's wait ends.
   const isScarce = isOther && endOfCount(time, queue.rateLimit?.perMs ?? 0) > saved;
   const pacedAt = nextPacedStart(queue, Number(isScarce));
   if (pacedAt > time) return pacedAt;
@@ -79,7 +79,6 @@ export function endOfRest(
   return atLimit("startsPerStep", Math.min(count, running) >= startsPerStep) ? time + REST_MS : 0;
 }
 
-/** Records that a job has started. */
 export function onStart(queue: PacedQueue, time: number): void {
   queue.started += 1;
   queue.step = [time, queue.step[0] === time ? queue.step[1] + 1 : 1];
@@ -97,13 +96,11 @@ export function newPace(time: number): Pace {
   return { started: 0, starts: [], step: [0, 0], finishedAt: time, rampSince: time, failures: 0 };
 }
 
-/** Records that a job has finished. */
 export function onSuccess(queue: Pace, time: number): void {
   queue.finishedAt = time;
   queue.failures = 0;
 }
 
-/** Records that an attempt has failed. */
 export function onFailure(queue: Pace, time: number): void {
   queue.failures += 1;
   if (queue.failures < MAX_FAILURES) return;
