@@ -119,7 +119,7 @@ export class Endpoints {
     const isBrief =
       this.#isDoubtful(address) && (moves <= MAX_BRIEF_MOVES || now < this.#briefUntil);
     this.#attempt = { address, startedAt: now, isBrief };
-    // After a failure, all clients connect at the same time.
+    // Allow twice the time after a move, because all clients reconnect at once after a failure.
     const stepMs = attemptTimeoutMs * (moves > 0 ? 2 : 1);
     const firstStepMs = isBrief ? Math.ceil(attemptTimeoutMs * BRIEF_PART) : stepMs;
     return { address, leader: this.#relayTo, firstStepMs, stepMs };
@@ -196,7 +196,7 @@ export class Endpoints {
     if (leader !== undefined && leader.id !== this.#leader?.id) this.#passed.clear();
     if (leader !== undefined) this.#leader = leader;
     if (this.#configured.includes(this.#current)) this.#passed.add(this.#current);
-    // A relay ends with its leader, and a balancer has other members.
+    // Stay at a relay that has worked. The connection also ends when the leader is gone, and a balancer may pick another member next time.
     const hasWorked = this.#relayTo !== undefined && !this.#failures.has(this.#current);
     if (hasWorked && code === "RAFT_CONNECTION_LOST") return;
     this.#current = this.#nextAddress(leader, needsLeader);
@@ -215,7 +215,7 @@ export class Endpoints {
     });
     // Members that answer may have been removed and only know each other, so every address gets its turn.
     this.#tried.add(this.#current);
-    // A single endpoint can be a name that leads to new members at any time, and many former members may be silent.
+    // Retry a single endpoint after each former member. Its name can lead to new members at any time, and many former members may be silent.
     const [only = "", second] = this.#configured;
     if (second === undefined && former.includes(this.#current)) this.#tried.delete(only);
     if (inTurn.every((address) => this.#tried.has(address))) this.#tried.clear();
@@ -224,7 +224,7 @@ export class Endpoints {
     const first = [leader?.address ?? [], (mayReturn ? this.#reached : undefined) ?? []].flat();
     const others = [...first, ...untried, ...inTurn].filter((address) => address !== this.#current);
     const next = this.#bestOf([...others, this.#current]);
-    // A hint or a return does not change the turn: if it does not help, the client continues with the next address.
+    // The leader's address and the last working one do not advance the round robin. If they fail, the client continues where it left off.
     if (!first.includes(next) && inTurn.includes(next)) this.#last = next;
     return next;
   }
@@ -266,7 +266,7 @@ export class Endpoints {
   problemsSince(time: number): string {
     const failures = this.#failuresSince(time);
     const errors = this.#configured.map((address) => failures.get(address));
-    // The former members are gone then, and their errors would hide what the user must do.
+    // If all endpoints lead to another cluster, the former members are gone. Their errors would only hide what the user must do.
     if (errors.every((error) => error?.code === "RAFT_WRONG_CLUSTER"))
       return errors[0]?.message ?? "";
     const problems = new Map<string, string>();

@@ -92,7 +92,7 @@ export class Lanes {
       lane.queue.addFirst(again.filter((call) => this[call.lane] === lane));
   }
 
-  /** Refuses the calls that have waited too long. A call that was sent before waits for another reason, and may have taken effect. */
+  /** Refuses the calls that have waited too long. It spares calls that were sent before, because they may have taken effect. */
   shed(unsettled: () => readonly Operation[], refuse: (call: Operation) => void): void {
     const now = this.#clock.now();
     this.hasServed = false;

@@ -274,7 +274,7 @@ function linkToMember(
       try {
         return await link.connect(target, handler, signal);
       } catch (error) {
-        // The client aborts an attempt that takes too long. The caller has aborted nothing.
+        // `signal` aborts if the attempt takes too long. Report that as a lost connection, because the caller has aborted nothing.
         const late = `no connection to ${address}: it does not answer`;
         onFailure(signal.aborted ? new RaftError("RAFT_CONNECTION_LOST", late) : error);
         throw error;

@@ -22,7 +22,7 @@ interface SessionWrite {
 /** Sequence numbers that only urgent writes may use. Otherwise one slow write and many quick ones would keep a lease from being renewed. */
 const RESERVED_NUMBERS = 64;
 
-/** The wait doubles after a useless session, and halves after this many useful ones. So most sessions are useful, however many clients compete. */
+/** The wait doubles after a session that has served no write, and halves after this many that have. So most sessions serve one, even with many clients. */
 const USEFUL_PER_HALVING = 16;
 const MAX_DOUBLINGS = 7;
 

@@ -127,7 +127,7 @@ export class SuccessorWatch {
     const others = known.filter((each) => each !== member.address && each !== member.dialled);
     // A balancer or a relay also leads to other members.
     if (others.length === 0 && member.dialled !== member.address) others.push(member.dialled);
-    // If the member is dead, the count ends with this connection.
+    // Count each search as a false alarm in advance. If the member is really dead, the connection ends, and the count with it.
     this.#needless = { count: this.#needless.count + 1, at: clock.now() };
     const first = Math.floor(random() * others.length);
     const settings = { ...this.#settings, timeoutMs: CONNECT_PART * attemptTimeoutMs };

@@ -81,7 +81,7 @@ export function textOf(min: number, max: number): Rule<string> {
  */
 export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
   const [names, all] = [Object.keys(rules), Object.values(rules)];
-  // Most programs use few of the rules.
+  // The layout is built on first use, because most programs use few of the rules.
   let layout: Layout | undefined;
   const check = (name: string, value: unknown): readonly string[] => {
     if (!isObject(value)) return [`${name} must be an object, not ${format(value)}`];

@@ -22,7 +22,7 @@ import type { Configuration, Member, NodeId } from "./types.ts";
 
 /** Maximum number of members in a list. */
 export const MAX_LISTED_MEMBERS = 64;
-/** Number of known states from which members outside the list are ignored. */
+/** Once this many states are known, those of members outside the list are ignored. */
 const MAX_HEARD = 2 * MAX_LISTED_MEMBERS;
 const MAX_NAME_LENGTH = 64;
 const MAX_ID_LENGTH = 128;

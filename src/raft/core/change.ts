@@ -102,8 +102,8 @@ function cancelChange(state: RaftState): ChangeAnswer {
   if (leadership.transfer !== undefined) return "transferring";
 
   const cancelled: Configuration = { ...configuration, change: { ...change, state: "cancelled" } };
-  // A former leader may have sent the next configuration to the new members. They get no more entries, so they would keep it, and
-  // voters would ask for votes forever. Every member tells a removed one to stop.
+  // A former leader may have sent the next configuration to the new members. They get no more entries, so they would keep it, and those that it
+  // makes voters would ask for votes forever. So they are listed as removed, and any member that they ask tells them to stop.
   const isInherited = latest(state.configurations).index < leadership.firstIndex;
   const strays = isInherited
     ? change.add.map(({ member }) => member.id).filter((id) => !has(membersOf(cancelled), id))
@@ -124,7 +124,8 @@ export function continueChange(state: RaftState, leadership: Leadership): void {
 
   startRound(state, leadership);
   if (obstacleTo(state, leadership, next) !== undefined) return;
-  // Read leases rely on the promises of the present voters, so they must end first. The pause outlasts the start of another round.
+  // Read leases rely on the promises of the present voters, so they must end first. Grants pause for a whole election timeout, so that they do
+  // not resume when the next catch-up round holds up the change.
   if (next.votersOutgoing.length > 0 && state.now < leadership.grantedUntil)
     leadership.noGrantsUntil = state.now + state.options.electionTimeoutMs;
   else appendConfiguration(state, leadership, next);

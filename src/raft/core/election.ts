@@ -119,7 +119,7 @@ export function checkSilence(state: RaftState): void {
     limitMs < options.electionTimeoutMs ? state.suspect.since + limitMs : Infinity;
 }
 
-/** Whether the leader of this follower may only be blocked by its large state. */
+/** Whether this follower should tolerate its leader's silence, because a large state may be blocking the leader. */
 export function excusesLeader({
   leader,
   suspect,
@@ -163,7 +163,7 @@ function startFastFailover(state: RaftState, peer: NodeId): void {
   state.stickyUntil = state.promisedUntil;
   state.fastFailoverUntil = freeAt + options.electionTimeoutMs;
   setElectionDeadline(state, freeAt + rank * RANK_PART * options.electionTimeoutMs);
-  // Its sender gave up a moment earlier, and still waits for a majority.
+  // Answer the PreVote that was refused earlier. Its sender gave up on the leader a moment sooner, and still waits for a majority.
   if (earlyPreVote !== undefined) onPreVote(state, earlyPreVote);
 }
 
@@ -271,9 +271,9 @@ export function onRequestVote(state: RaftState, message: RequestVote): void {
 }
 
 /**
- * Whether this candidate should let a rival campaign first: one that it does not know as a voter, and whose log is up-to-date. This server
- * sends such a rival no requests, so it could stay a moment ahead and spoil term after term. With PreVote, a server that cannot win does
- * not keep raising the term.
+ * Whether this candidate should let a rival campaign first. It does so if the rival's log is up-to-date, but the rival is no voter in this
+ * server's configuration. Such a rival gets no vote requests from this server, so this server could stay a moment ahead and spoil each of its
+ * elections. PreVote makes this unnecessary, because a server that cannot win then does not raise the term.
  */
 function shouldYield(state: RaftState, { from, lastLog }: RequestVote): boolean {
   if (state.role !== "candidate" || state.options.preVote) return false;

@@ -118,7 +118,7 @@ export function successorOf(
   const voters = [...progress.values()]
     .filter((peer) => maySucceed(state, peer.id) && test(peer))
     .toSorted((a, b) => b.matchIndex - a.matchIndex || b.heardAt - a.heardAt);
-  // A majority has just voted for a new leader, although it has not responded to a heartbeat yet.
+  // A new leader has no heartbeat responses yet, but a majority has just voted for it. So its start counts as a response.
   const isPresent = ({ heardAt }: Progress): boolean =>
     state.now - Math.max(startedAt, heardAt) < state.options.electionTimeoutMs;
   const eligible = voters.filter((peer) => isPresent(peer) && !peer.health.isIneligible);

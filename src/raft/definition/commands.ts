@@ -32,7 +32,7 @@ export function jsonCommand(name: string, input?: unknown): Uint8Array {
 
 /** The first characters of payloads, and of results that are not plain JSON. @internal */
 export const MARK = {
-  /** A payload with one command whose input has not met its schema yet. It never enters the log. */
+  /** A payload with one command whose input the schema has not parsed yet. It never enters the log. */
   raw: "+",
   /** A payload with one parsed command. */
   parsed: "\n",
@@ -42,7 +42,7 @@ export const MARK = {
   decision: "=",
   refusal: "!",
   error: "?",
-  /** A result for which its batch has no room. The sender's member keeps it under this line, which has its number and its checksum. */
+  /** Stands in for a result that is too large for its batch. The line has the command's number and a checksum, by which the sender finds its own copy. */
   kept: ">",
 } as const;
 
@@ -54,7 +54,7 @@ export function isCommandName(name: unknown): name is string {
   return typeof name === "string" && /^[^\p{Cc}\p{Cs}]{1,128}$/u.test(name);
 }
 
-/** Encodes a command. A name that `isKnown` was checked with its definition. Throws `RAFT_INVALID_COMMAND`. @internal */
+/** Encodes a command. `isKnown` skips the check of the name. Throws `RAFT_INVALID_COMMAND`. @internal */
 export function lineOf(name: string, input: unknown, isKnown = false): string {
   try {
     if (isKnown || isCommandName(name))
@@ -65,7 +65,7 @@ export function lineOf(name: string, input: unknown, isKnown = false): string {
   }
 }
 
-/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop every member. Only a new line can throw, as in `fromText`. @internal */
+/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop every member. It throws only for the origin `"new"`. @internal */
 export function commandFrom(
   line: string,
   origin: Origin,

@@ -3,10 +3,11 @@
  * reports to the leader outside of the log, and the leader writes a `Decision` to the log. The same reports let members take turns with long
  * snapshots.
  *
- * A command may fail only if no caller has heard that it succeeded. A majority of exceptions does not show that: the leader may have had other
- * code, and all members may have a typo since their restart. Only a leader answers callers, and the log names each leader before it takes
- * commands. So one rule is enough: **the last of these leaders must have taken the command, and must have thrown when it first applied it.**
- * That member is the *witness*. Without it, the members keep their logs and wait for other code, or for an operator.
+ * A command may count as failed only if no caller was told that it succeeded. It is not enough that the command throws on a majority: the leader
+ * may have run it successfully with other code, or all members may have been restarted with a new bug. But only a leader answers callers, and
+ * each leader writes its id to the log before it accepts commands. So one rule is enough: **the last leader in the log must have accepted the
+ * command, and the command must have thrown when that leader first applied it.** That member is the *witness*. Without a witness, the members
+ * keep their logs and wait until they get other code, or an operator accepts the failure.
  */
 
 import { nameOf } from "../core/bootstrap.ts";
@@ -39,7 +40,7 @@ interface Notice {
   readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
   /** The member that may take its long snapshot now. */
   readonly turn?: NodeId | undefined;
-  /** The cluster time of the last hand-over for a snapshot. All members remember it, so its limit also holds for the next leaders. */
+  /** The cluster time of the last hand-over for a snapshot. All members remember it, so that later leaders also respect `handOverRestMs`. */
   readonly handedOverAt?: number | undefined;
 }
 
@@ -49,7 +50,7 @@ interface Report extends Pick<Notice, "handedOverAt"> {
   readonly notice?: Notice;
   /** The answer to `asksAt`. */
   readonly exceptions?: Exceptions | undefined;
-  /** The term for which it can be the witness. */
+  /** The term in which the member, as the leader, accepted the first command that has thrown. Only set if it can be the witness. */
   readonly tookIn?: Term | undefined;
   readonly acceptFailure?: string | undefined;
   readonly failedUpgrade?: string | undefined;
@@ -68,7 +69,7 @@ const SILENT_MS = 1000;
 /** Maximum time in milliseconds for which the leader waits for the exceptions of a member that responds. */
 const ANSWER_MS = 10_000;
 
-/** Time in milliseconds for which no follower must have needed a turn before a hand-over. Their snapshots are due at about the same time. */
+/** Time in milliseconds without a follower's snapshot before the leader hands over. The snapshots of all members are due at about the same time. */
 const QUIET_MS = 1000;
 
 /** The leader rests this many times as long as `whileLeading` has taken, but at most for `MAX_REST_MS`. */
@@ -133,14 +134,14 @@ export class Coordinator implements Supervised, Announcer {
     return this.#machine.cause?.problem;
   }
 
-  /** A member that has shown another outcome may be the only one that knows, so it waits for an operator. */
+  /** An overruled member repairs itself, unless it has shown clients another outcome. Its state may then be the only record of that. */
   get wantsRepair(): boolean {
     const { isOverruled, wasShown } = this.#machine.cause ?? {};
     const canBeSent = this.#servingLeader !== undefined && this.#notice.isUnserializable !== true;
     return isOverruled === true && wasShown !== true && canBeSent;
   }
 
-  /** No advice restarts a member with another member's code first. That code would also run the commands from before the exception. */
+  /** Advice for the operator. The repair always comes before a change to the leader's code, which would otherwise replay older commands. */
   get wayOut(): string {
     const { cause, header } = this.#machine;
     if (cause?.isLost === true) return "";
@@ -190,7 +191,7 @@ export class Coordinator implements Supervised, Announcer {
     return this.#notice.turn === this.#host.id && this.#notice.from === this.#host.leader();
   }
 
-  /** A member whose start completes a deployment is ready after the switch. So its first calls do not meet the old version. */
+  /** If this member's start completes a deployment, it is ready only after the switch, so that its first calls run on the new version. */
   get isReady(): boolean {
     const { version } = this.#machine.header;
     return version >= this.wanted || this.#notice.next?.[0] === version + 1;
@@ -305,15 +306,15 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   /**
-   * Chooses the member that may take its long snapshot. A follower's snapshot holds no command, because the follower still writes its log. So
-   * the followers go first, and then this leader hands over and asks its successor. A turn is only advice: `SnapshotTaker` bounds the wait.
+   * Chooses the member that may take its long snapshot. A snapshot on a follower delays no command, because the follower still writes its log. So
+   * the followers go first. Then this leader hands over, and asks its successor for a turn. `SnapshotTaker` limits how long a member waits.
    */
   #nextTurn(all: Reporter[], members: LedMembers, { term, time }: LedCluster): NodeId | undefined {
     const { id, bounds, logger } = this.#host;
     const quiet = this.#quiet?.term === term ? this.#quiet : { term, since: time };
     this.#quiet = undefined;
     for (const member of all) this.#recordHandOver(member);
-    // Until this leader takes commands, the last one may not have answered its callers.
+    // Until this leader accepts commands, the former leader may still have to answer its callers. A snapshot would delay that.
     if (this.holdsCommands(term)) return undefined;
     const others = all.filter((each) => each.id !== id && !each.isSilent);
     const waiting = others.filter(({ activity }) => activity === "waiting");
@@ -355,9 +356,13 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   /**
-   * Ends this leader's doubt. With a witness, the exceptions of a majority count. Otherwise a voter without exceptions takes over, or the
-   * fewest exceptions count. So one member with other code neither silences the rest nor imposes its state. An operator's word counts only if
-   * neither such a voter nor a witness is there.
+   * Ends this leader's doubt with the first of these steps that applies. So a single member with other code can neither block the rest nor force
+   * its state on them.
+   *
+   * 1. If there is a witness and a majority reports the same exceptions, it confirms those.
+   * 2. If a voter reports no exceptions, it hands over to that voter.
+   * 3. If there is a witness, it confirms the report with the fewest exceptions, once a majority has answered.
+   * 4. Otherwise it waits until an operator accepts the failure.
    */
   #settle(
     all: Reporter[],
@@ -370,7 +375,7 @@ export class Coordinator implements Supervised, Announcer {
     const answered = all.filter((each) => each.exceptions && each.notice?.asksAt === after);
     const confirm = (exceptions: Exceptions) =>
       encoded({ type: "exceptions", after, exceptions, isAccepted: false });
-    // The witness has answered no caller since its first exception, so all commands from there on may fail.
+    // The witness has answered no caller since its first exception. So it is safe to fail that command and any later one.
     const [from = Infinity] =
       answered.find(({ tookIn }) => tookIn === leader.term)?.exceptions ?? [];
     const harmless = answered

@@ -97,7 +97,7 @@ export interface Definition<State extends object, Commands, Previous = never> {
   readonly acceptFailure?: string | undefined;
 }
 
-/** A `Definition` as a user writes it. Its additions give each command the types of the state and of its schema, and compare it with `previous`. */
+/** A `Definition` as a user writes it. The extra types give each command its state and input types, and compare it with `previous`. */
 export type CheckedDefinition<State extends object, Commands, Previous, Schemas> = Definition<
   State,
   Commands,
@@ -286,7 +286,7 @@ export function versionsOf(definition: AnyDefinition): Map<number, AnyDefinition
     );
   if (name !== previous.name)
     throw rejection("RAFT_INVALID_OPTION", `name must stay ${format(previous.name)}`);
-  // That happens with `{ ...v2, version: 3, previous: v2 }`.
+  // A spread such as `{ ...v2, version: 3, previous: v2 }` copies the old `upgrade` by accident.
   if (upgrade !== undefined && upgrade === previous.upgrade)
     throw rejection(
       "RAFT_INVALID_OPTION",

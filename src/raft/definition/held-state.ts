@@ -89,7 +89,7 @@ export function inSlices<T>(steps: Generator<void, T>, clock: Clock | undefined)
 
 export class HeldState {
   value: object;
-  /** Without it, nothing is sliced or logged. */
+  /** Without a host, walks run in one piece, and nothing is logged. */
   host: MachineHost | undefined;
   /** See `Supervised.unserializable`. */
   unserializable: string | undefined;
@@ -97,7 +97,7 @@ export class HeldState {
   expectedHoldMs = 0;
   /** The walks for which commands wait. */
   readonly #holds = new Set<Promise<void>>();
-  /** The number of values and of commands at the last walk, and the time from which the next one is cheap. */
+  /** The number of values and of applied commands at the last walk, and the time before which `onTurn` starts no further check. */
   #walked = { values: 0, applied: 0, restsUntil: 0 };
   #graceMs = 0;
   #applied = 0;
@@ -112,7 +112,7 @@ export class HeldState {
     this.value = value;
   }
 
-  /** Set while the state must not change. It never rejects. Look again when it has resolved. */
+  /** A promise while the state must not change. It never rejects. When it resolves, read this property again. */
   get busy(): Promise<void> | undefined {
     return this.#holds.size === 0 ? undefined : this.#holds.values().next().value;
   }
@@ -140,7 +140,7 @@ export class HeldState {
     void done?.catch(() => undefined).then(() => (this.#isChecking = false));
   }
 
-  /** Captures the state when the first chunk is requested. `header` is a JSON value. Throws `Unserializable` instead of the last chunk if a value would change. */
+  /** Captures the state when the first chunk is requested. `header` is a JSON value. Throws `Unserializable` before the end if a value cannot be stored. */
   async *snapshot(header: unknown): AsyncGenerator<Uint8Array> {
     const writer = new Writer([FORMAT, header]);
     const walk = new Walk(this.value, writer);
@@ -193,7 +193,7 @@ export class HeldState {
     return first[1] as Header;
   }
 
-  /** Yields `more`, and a hash for each row. The first page comes when commands can go on. */
+  /** Yields `more`, and then a hash for each row. The first page comes after the walk, when commands may run again. */
   async *records(more: readonly StateRecord[]): AsyncGenerator<readonly StateRecord[]> {
     const hasher = new Hasher();
     await this.#hold(new Walk(this.value, hasher, true));
@@ -240,7 +240,7 @@ export class HeldState {
     this.#report(graceOf(walk));
     if (this.host?.load !== undefined) this.host.load.values = walk.values;
     this.#checkAt.applied = 2 * this.#applied + (walk.values >> 5);
-    // A check can miss what commands do meanwhile, but a snapshot cannot.
+    // Commands keep running during a check, so it can miss their changes. The walk of a snapshot holds commands, and misses nothing.
     this.unserializable = walk.unserializable;
     this.#rest(walk.values, applied, startedAt);
     if (walk.visitor === CHECKER) this.expectedHoldMs *= HOLD_PER_CHECK;
@@ -269,7 +269,7 @@ export class HeldState {
     this.#heapSeenAt = host.clock.now();
     if (this.#walked.values <= SMALL_VALUES) return 0;
     const { used_heap_size: used, heap_size_limit: total } = getHeapStatistics();
-    // Only new objects can use this part of the limit.
+    // The heap limit includes the young generation, which a long-lived state cannot use.
     const young = (Number.parseInt(process.versions.node) > 22 ? 192 : 48) * 2 ** 20;
     const limit = Math.max(total - young, total / 4);
     if (used < this.#warnAt * limit) return used;
@@ -302,7 +302,7 @@ class Cursor {
   value: unknown;
   /** The name of `value` in a path. */
   key: string | number = 0;
-  /** For `Hasher`: the hash so far. If the parts are records: a hash of what those leave out, the path and the budget. */
+  /** For `Hasher`. If each part of this object gets its own record, `outline` hashes the rest, and `budget` is each part's share of the records. */
   hash = 0;
   outline = 0;
   path = "";
@@ -368,15 +368,15 @@ class Walk {
   readonly visitor: Visitor;
   readonly #stack: Cursor[] = [];
   /**
-   * The numbers of the objects, newest first. A `Map` that grows moves all its entries in one step, which takes over 100 ms for a million. So
-   * there are several. Each one costs a lookup per object, so the later ones are larger.
+   * The number of each visited object, spread over several maps, the newest map first. A single `Map` would rehash all its entries in one step
+   * when it grows, which takes over 100 ms for a million. Each map costs one lookup per object, so the later maps are larger.
    */
   readonly #ids = [new Map<object, number>()];
 
   constructor(root: object, visitor: Visitor, isSorted = false) {
     this.visitor = visitor;
     const cursor = this.#open(root);
-    // The hashes in a cycle depend on where the walk enters it.
+    // The hashes of objects in a cycle depend on where the walk enters the cycle. So all members visit the root's fields in the same order.
     if (isSorted && cursor.size <= STEP) cursor.keys?.sort();
     visitor.open(cursor, undefined);
   }
@@ -543,8 +543,11 @@ class Reader {
 }
 
 /**
- * Computes a hash for each row. The parts of the root are rows, and so are theirs, as long as a budget lasts that each level divides among its
- * parts. The order of fields does not count. Nor does it count whether equal objects are one: a constant of the code is shared only until a restart.
+ * Splits the state into rows, and hashes each row. Each part of the root is a row. A part is split further while its share of a budget is above
+ * 1; each object divides its budget among its parts.
+ *
+ * The hash ignores the order of fields. It also ignores whether two equal objects are the same object, because that can differ between members: a
+ * constant in the code that commands have stored twice is one object only until a restart.
  */
 class Hasher implements Visitor {
   readonly paths: string[] = [];

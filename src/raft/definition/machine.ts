@@ -4,9 +4,9 @@
  * **The log has `initial` and the names of the commands.** A member that replays its log would otherwise take them from its code, so an
  * edit would change the past.
  *
- * **The log confirms exceptions.** To stop at an exception would let one odd command stop the cluster. To go on is wrong if a caller may have
- * heard that the command succeeded. So the state machine goes on, but is *in doubt*: its node hides the state until an entry confirms the same
- * exceptions.
+ * **The log confirms exceptions.** If members stopped at an exception, one bad command could stop the cluster. If they ignored it, they could
+ * lose a command that a caller has seen succeed. So the state machine goes on, but is *in doubt*: its node hides the state until an entry
+ * confirms the same exceptions.
  */
 
 import { crc32 } from "node:zlib";
@@ -40,7 +40,7 @@ export type Decision =
   | { type: "upgrade"; version: number; initial: object; names: string[] }
   /** This leader has no doubt, and begins to take commands. */
   | { type: "lead"; id: NodeId }
-  /** It has no effect unless `after` is the index of the last change. */
+  /** Confirms these exceptions. It is ignored if `changedAt` is no longer `after`. */
   | { type: "exceptions"; after: LogIndex; exceptions: Exceptions; isAccepted: boolean };
 
 /** All that a snapshot has besides the state. */
@@ -57,9 +57,9 @@ interface Header extends Outline {
 interface Cause {
   /** Says what is wrong. It does not change while further commands throw. */
   problem: string;
-  /** Whether an earlier process has shown the effect of one of the commands. */
+  /** Whether an earlier process of this member has shown clients the effect of a command that now fails. */
   wasShown?: boolean;
-  /** The term in which this member took the first of the commands as the leader, if it has certainly never answered for that command. */
+  /** The term in which this member, as the leader, accepted the first failed command. Only set if it has certainly never answered that command. */
   tookIn?: Term | undefined;
   /** Whether the log has confirmed other exceptions. */
   isOverruled?: boolean;
@@ -95,7 +95,7 @@ export class Machine {
   snapshotThrough: LogIndex = 0;
   /** The exception of `upgrade` as a `privateText`, if it has thrown in this process. */
   failedUpgrade: string | undefined;
-  /** Gets the results for which their batch has no room, and the keys that stand for them there. */
+  /** Receives each result that is too large for its batch, and the key that replaces it. */
   keep: ((sender: string, key: string, result: string) => void) | undefined;
   /** Gets each version that becomes active, or arrives in a snapshot. */
   onVersion: ((outline: Outline) => void) | undefined;
@@ -105,7 +105,7 @@ export class Machine {
   /** The exceptions so far. The header gets them at the end of an entry. */
   #exceptions = NO_EXCEPTIONS;
   #cause: Cause | undefined;
-  /** The state for reads. Selectors remember their result by the root, so each change drops it. */
+  /** The shallow copy of the root that reads get. Each change drops it, because memoizing selectors notice a change only by a new root. */
   #view: object | undefined;
   #hasWarned = false;
 
@@ -136,7 +136,7 @@ export class Machine {
     return this.header.exceptions[0] === 0 ? undefined : this.#cause;
   }
 
-  /** The state for a read. A root without fields holds the rows themselves, so a copy would be slow. */
+  /** The state for a read. A root without fields is not copied, because it can be a large collection. */
   get view(): object {
     const { value } = this.state;
     return (this.#view ??= this.header.fields.length > 0 ? { ...value } : value);
@@ -254,10 +254,10 @@ export class Machine {
     let room = this.#bounds.batchResultsLength;
     for (const line of lines) {
       if (results.length > 0) this.header.indexOffset += 1;
-      // The caller of an empty line has given up.
+      // An empty line is a command whose caller has given up.
       let result = line && this.#applyCommand(line, entry);
       if (atLimit("batchResultsLength", result.length > room)) {
-        // The caller's member can have other code than the leader, and so another result.
+        // The key includes a checksum, because the caller's member may run other code than the leader, and compute another result.
         const key = `${MARK.kept}${this.#infoOf(entry).index} ${crc32(result)}`;
         this.keep?.(sender, key, result);
         result = key;
@@ -329,7 +329,7 @@ export class Machine {
   #countFailure(problem: string, entry: AppliedCommand): Cause {
     const [first, count, hash] = this.#exceptions;
     const { index } = this.#infoOf(entry);
-    // With the time, another cluster has another hash.
+    // The hash includes the time, so that an `acceptFailure` value does not match in another cluster.
     this.#exceptions = [first || index, count + 1, mix(mix(hash, index), entry.time) >>> 0];
     const wasShown = this.watermark?.wasShown(entry);
     const { id, term } = this.header.leader;
@@ -339,7 +339,7 @@ export class Machine {
     return this.#cause;
   }
 
-  /** Libraries such as immer freeze the state that they get. No later command could change it. */
+  /** Replaces a frozen root by a copy. Libraries such as immer freeze the state that they get, and no later command could change it. */
   #thaw(): void {
     const { value } = this.state;
     if (Object.isExtensible(value)) return;
@@ -360,7 +360,7 @@ export class Machine {
           "the log has another format: start the version of quorate that wrote it",
         );
       this.#enter(decision, decision.initial);
-      // Later members then get the present state, and never replay the past with their newer code.
+      // Ask for a snapshot. Members that join later then receive the state, instead of replaying old commands with their newer code.
       if (decision.hasPeers) this.snapshotThrough = entry.index;
     }
     return undefined;
@@ -379,9 +379,9 @@ export class Machine {
       this.#cause = { problem, ...cause, wasShown, tookIn: undefined, isOverruled: true };
       this.#exceptions = [first || exceptions[0], count, mix(hash, exceptions[2]) >>> 0];
     }
-    // It counts as a change. A leader that stays in doubt would otherwise confirm the same reports again, and make all members wrong.
+    // This advances `changedAt`, so the old reports expire. Otherwise a leader that stays in doubt would confirm them again, and overrule all members.
     this.#endEntry(entry);
-    // A replay would fail after the bug is fixed.
+    // Ask for a snapshot. Once the bug is fixed, a replay would no longer throw, and would contradict this confirmation.
     this.snapshotThrough = entry.index;
   }
 
@@ -411,7 +411,7 @@ export class Machine {
     this.#endEntry(entry);
   }
 
-  /** Returns a snapshot, or `undefined` if that would change a value. */
+  /** Returns a snapshot of the state, or `undefined` if the state has a value that cannot be stored. */
   async #copy(): Promise<Uint8Array[] | undefined> {
     const chunks: Uint8Array[] = [];
     try {
@@ -465,7 +465,7 @@ function checkParsed(payload: Uint8Array): Uint8Array {
   if (isBatch && (payload.length > BATCH.bytes || writesIn(payload) > BATCH.commands))
     throw new RangeError(`a batch has at most ${BATCH.commands} commands and ${BATCH.bytes} bytes`);
   const text = payload.length > MAX_DIGITS ? textOf(payload) : "";
-  // An escape can hide the tag.
+  // `commandFrom` throws for a `bigint` with too many digits. Its tag can also be written with \u escapes.
   if (/\$bigint|\\u00[2-7]/.test(text))
     for (const line of isBatch ? text.split(MARK.parsed) : [text]) commandFrom(line, "new");
   return payload;
@@ -481,7 +481,7 @@ export function writesIn(payload: Uint8Array): number {
   return count || 1;
 }
 
-/** Returns a value of a user's function. A promise is refused later, but its rejection would end the process, also after a restart. */
+/** Returns the result of a user's function. If it is a promise, marks it as handled: an unhandled rejection would end the process at each replay. */
 function observed(value: unknown): unknown {
   if (isObject(value) && isPromise(value)) value.catch(() => undefined);
   return value;

@@ -50,8 +50,8 @@ export function toText(name: string, value: unknown): string {
 }
 
 /**
- * Reverses `toText`. Throws a `SyntaxError` for invalid input. Only a trusted text can have holes, with which a few bytes could keep every
- * member busy forever. Throws a `RangeError` for a `bigint` beyond `MAX_DIGITS` in a new text.
+ * Reverses `toText`. Throws a `SyntaxError` for invalid input. Only a trusted text may have sparse arrays, because a huge one could keep every
+ * member busy. Throws a `RangeError` for a `bigint` beyond `MAX_DIGITS` in a new text.
  */
 export function fromText(text: string, origin: Origin): unknown {
   return revived(JSON.parse(text), origin, 0);
@@ -112,7 +112,7 @@ export function keysOf(
     onUnserializable(`has the key ${String(symbol)}, but symbols cannot be stored`);
   if (kind === "Object" || kind === "bare") {
     const keys = Object.keys(item);
-    // For a huge object, the search for hidden fields would triple the longest block.
+    // For a huge object, skip the search for hidden fields. It cannot be sliced, and would block the event loop three times as long.
     return isStrict && keys.length < 10_000 ? Object.getOwnPropertyNames(item) : keys;
   }
   if (kind === "Array") return isDense(item as unknown[]) ? undefined : Object.keys(item);
@@ -143,7 +143,7 @@ export function fieldOf(item: object, key: string, onUnserializable: OnUnseriali
 /** Returns a new object of a kind. `size` is the length of an array or of bytes, or the time of a `Date`. */
 export function emptyOf(kind: string, size = 0): object {
   if (kind === "Object") return {};
-  // After the first length, V8 reserves no memory for holes.
+  // Setting the maximum length first makes V8 store the array as a dictionary, so it reserves no memory for the holes.
   if (kind === "Array")
     return size === 0 ? [] : Object.assign([], { length: 2 ** 32 - 1 }, { length: size });
   if (isCollection(kind)) return kind === "Map" ? new Map() : new Set();
@@ -295,7 +295,7 @@ function isDense(list: readonly unknown[]): boolean {
   return keys.length === list.length && (keys.length === 0 || keys.at(-1) === `${keys.length - 1}`);
 }
 
-/** Copies bytes to memory of their own. The pool of `Buffer` has other content on each member. */
+/** Copies bytes to their own memory. Otherwise a command could see the shared pool of `Buffer`, whose content differs between members. */
 function bytesOf(kind: string, source: Uint8Array): Uint8Array {
   const bytes = emptyOf(kind, source.length) as Uint8Array;
   bytes.set(source);

@@ -1,13 +1,13 @@
 /**
- * Remembers how far earlier processes of a member have shown their state, and which commands they have refused. A replay with other code can
- * then tell whether it takes back an answer.
+ * Remembers up to which log index earlier processes of a member have shown their state to clients (the watermark), and which commands they have
+ * refused. A replay with other code can then tell whether it contradicts an answer that a client has received.
  *
- * A mark in later log entries would miss the last acknowledged commands. A record of exceptions would miss the commands that are stored but
- * not applied yet. A sync for each answer would double the latency, so the file survives only the end of a process. After a power cut, all
- * entries of the log count as "perhaps applied".
+ * Simpler designs fail. A mark in later log entries would miss the last acknowledged commands. A list of past exceptions would miss the commands
+ * that are stored but not applied yet. Syncing the file for each answer would double the latency. So the file survives the end of a process, but
+ * not a power cut, after which every entry of the log counts as "perhaps applied".
  *
- * Each line of the file has a log index, and then the numbers of refused commands. A negative number means that the command may have
- * succeeded earlier.
+ * Each line of the file has a log index, and then the numbers of refused commands. A negative number means that the command may have succeeded
+ * earlier.
  */
 
 import type { LogIndex } from "../core/types.ts";
@@ -34,7 +34,7 @@ export class Watermark {
     const lines = (host.scratch?.found ?? "").split("\n").slice(0, -1);
     const rows = lines.map((line) => line.split(" ").map(Number));
     const last = rows.at(-1)?.[0] ?? Infinity;
-    // A tool may have cut the log.
+    // Ignore a watermark beyond the end of the log: a tool may have cut the log.
     if (last <= host.logAtStart.index && rows.every((row) => row.every(Number.isSafeInteger))) {
       this.#before = last;
       for (const [index = 0, ...numbers] of rows)
@@ -45,7 +45,7 @@ export class Watermark {
 
   /** Returns whether an earlier process has shown the effect of this entry, or `undefined` if that is unknown. */
   wasShown(entry: Position): boolean | undefined {
-    // Only the snapshot of a backup contains entries.
+    // Such an entry comes from the log in a backup, so this member cannot know what the old cluster has shown.
     if (entry.index <= this.#host.savedIndex()) return undefined;
     if (!this.#isReplayed(entry)) return false;
     return this.#before === undefined ? undefined : entry.index <= this.#before;
@@ -70,7 +70,7 @@ export class Watermark {
   raise(entry: Position): void {
     const { scratch } = this.#host;
     if (scratch === undefined || entry.index <= this.#written) return;
-    // A lower index would deny that the rest of the log may have been shown.
+    // The old watermark is unknown, so any replayed entry may have been shown. Writing this index would claim that the later ones were not.
     if (this.#before === undefined && this.#isReplayed(entry)) return;
     const savedIndex = this.#host.savedIndex();
     if (savedIndex === this.#savedIndex) scratch.append(`${entry.index}${this.#unwritten}\n`);

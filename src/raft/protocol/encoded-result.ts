@@ -28,7 +28,7 @@ export function encodeResult(value: unknown): EncodedResult {
     if (excess !== undefined) return excess;
     bytes = encode(value);
   } catch (error) {
-    // Sessions keep this result, so it must not depend on the size of the stack.
+    // Rethrow a stack overflow. Sessions keep this result, so it must not depend on the stack size, which differs between members.
     if (isStackOverflow(error)) throw error;
     return NOT_PLAIN;
   }
@@ -77,7 +77,7 @@ function roomAfter(value: unknown, room: number, depth: number): number {
   if (typeof value === "string") return room - 1 - value.length;
   if (typeof value === "number") return room - (value % 1 !== 0 ? 9 : value > 255 ? 3 : 1);
   if (!isObject(value)) return room - 1;
-  // msgpackr 2.1.3 writes one byte for each item of a typed array, and leaves the bytes of earlier results in the rest.
+  // Refuse typed arrays with wider items. msgpackr 2.1.3 writes one byte per item, and leaves bytes of earlier results in the rest.
   if (ArrayBuffer.isView(value))
     return value["length"] === value.byteLength ? room - 1 - value.byteLength : -Infinity;
   if (depth === MAX_DATA_DEPTH) return -Infinity;

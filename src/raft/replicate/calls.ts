@@ -35,11 +35,11 @@ const RETRY_MS = 20;
 /** Time in milliseconds for which a large result is kept for its caller. */
 const KEEP_MS = 60_000;
 
-/** The start of a failed command's result, and the maximum time in milliseconds for which it waits for a snapshot. */
+/** The prefix of a failed command's result, and the maximum time in milliseconds for which its call waits for a snapshot. */
 const FAILED = `${MARK.error}["RAFT_APPLY_FAILED"`;
 const SAVE_MS = 1000;
 
-/** A watch looks at most once in `minMs`. All watches together rest `rest` times as long as they work, with `ownMs` besides each `select`. */
+/** A watch runs `select` at most once in `minMs`. Each run delays all watches by `rest` times its duration, to which `ownMs` of overhead is added. */
 const WATCH = { minMs: 10, rest: 4, ownMs: 0.05, maxRestMs: 5000 };
 
 /** Returns the error for the calls of a member that `cause` has stopped. */
@@ -92,7 +92,7 @@ export class MemberCalls {
     return call.promise.then(({ value }) => value);
   }
 
-  /** The leader would announce the commit only after `NEWS_DELAY_MS`. Its answer to a read brings it sooner, and a local read does not depend on it. */
+  /** Sends a barrier, whose answer brings the commit index sooner than the leader's announcement (`NEWS_DELAY_MS`). No call waits for it. */
   #askForCommit(index: LogIndex): void {
     if (index <= Math.max(this.#askedFor, this.node.state.commitIndex)) return;
     this.#askedFor = index;
@@ -197,7 +197,7 @@ export class DefinitionCalls {
     const scope = new Scope(this.#member.calls.settings.clock);
     const values = this.#values(select, scope, options.signal);
     const end = values.return.bind(values);
-    // A generator would first wait for its next value.
+    // The generator's own `return` would wait for the next value, so end the scope first.
     return Object.assign(values, { return: () => (scope.end(), end()) });
   };
 
@@ -205,7 +205,7 @@ export class DefinitionCalls {
     return this.#member.calls.settings.clock.now();
   }
 
-  /** A member that starts may not have applied the last switch yet. */
+  /** Whether the active version is known. A member that is starting may not have applied the last switch yet. */
   get #knowsVersion(): boolean {
     const { versions, header, newest } = this.#machine;
     return this.#wasReady || versions.size === 1 || header.version === newest;
@@ -240,7 +240,7 @@ export class DefinitionCalls {
     }
   }
 
-  /** Rejects once a snapshot has the failed command. The error often ends the process, and corrected code must not meet that command again. */
+  /** Rejects once a snapshot includes the failed command. The error often ends the process, and corrected code must not replay that command. */
   async #failure(line: string, { signal, timeoutMs = SAVE_MS }: CallOptions): Promise<unknown> {
     const { node, acknowledged, read } = this.#member;
     const saved = async ({ signal: limit }: Scope): Promise<void> => {
@@ -298,7 +298,7 @@ export class DefinitionCalls {
   }
 }
 
-/** Joins commands to the payload that `MARK.batch` describes. Each call gets its result in an array, which no single result is. */
+/** Joins commands to the payload that `MARK.batch` describes. Each result is wrapped in an array, by which `#accept` tells it from an unbatched one. */
 function batcherOf(sender: string): Batcher<string> {
   let last: { result?: unknown; lines: string[] } = { lines: [] };
   return {
@@ -311,7 +311,7 @@ function batcherOf(sender: string): Batcher<string> {
   };
 }
 
-/** Returns a copy of an input that has to wait, because the caller may change it. A schema can also accept values that have no copy. */
+/** Copies an input that has to wait, because the caller may change it. An input that cannot be copied is returned as it is: its schema may accept it. */
 function captured(input: unknown): unknown {
   try {
     return copyOf("input", input);

@@ -1,4 +1,7 @@
-/** Chooses the name and the address of an instance with the option `discover`, which has the same options as all others, and the address of a cluster of one. */
+/**
+ * Chooses the name and the address of a member if its options lack them. That is the case with `discover`, where all instances have the same
+ * options, and for the address of a cluster of one.
+ */
 
 import { once } from "node:events";
 import { existsSync } from "node:fs";
@@ -40,7 +43,7 @@ export async function withIdentity(
   return { ...member, id, address };
 }
 
-/** Returns whether another host has named the data, but has never used it. All instances of an image that a build has run in have such data. */
+/** Returns whether the data was created on another host and never used. That happens if the service ran during the build of an image. */
 export async function isFromBuild(data: string): Promise<boolean> {
   const stored = await storedIn(data);
   return stored !== undefined && stored.isBlank && !stored.name.startsWith(hostPrefix());
@@ -52,7 +55,7 @@ export async function refusalToLeave(
   stateMachine: string,
 ): Promise<RaftError | undefined> {
   if (others.length > 0 || !existsSync(join(data, "log"))) return undefined;
-  // A member of another state machine may be running there.
+  // Read without the lock, because a member of another state machine may be running in this folder.
   const stored = await storedIn(data, { locks: false });
   if (stored && (stored.isBlank || stored.stateMachine !== stateMachine)) return undefined;
   const text = `the storage is empty, but ${data} has a log. To keep its data, follow "Move to another storage" in the guide own-storage. To start empty, move that folder away`;
@@ -132,7 +135,7 @@ function hostPrefix(): string {
     .slice(0, 56)}-`;
 }
 
-/** Reads the name of the member in a folder, and whether it has never agreed to anything. The start reports a damaged log. */
+/** Reads the name of the member in a folder, and whether its log is blank. Errors are ignored here, because the start reports them. */
 async function storedIn(data: string, { locks = true } = {}) {
   if (!hasData(data)) return undefined;
   const folder = readOnlyFolder(data);

@@ -40,7 +40,7 @@ interface Owner {
 const DATA = [STATE, "log", GUARD];
 const GITIGNORE = ".gitignore";
 const UNUSED = "unused-";
-/** Marks a folder whose state is older than its log. `isOwnName` leaves it out, so that a blank log does not make the folder look unused. */
+/** Marks a folder whose log was lost while its state remained. `isOwnName` leaves it out, so that the new, blank log does not count as unused. */
 const LOST_LOG = "lost-log";
 
 /** Number of log entries to read at a time. A log with more than `MAX_ENTRIES` entries is not read, and counts as used. */
@@ -76,7 +76,7 @@ async function prepare(settings: ServiceSettings, owner: Owner, logger: Logger):
     if (!hasPeers && !hasData(folder)) throw new RaftError("RAFT_CORRUPT", text);
     await writeFile(join(folder, LOST_LOG), "", { mode: PRIVATE_FILE });
   }
-  // The folder may be one with other files of the user.
+  // The folder may also hold files of the user. Then nothing is moved, and no `.gitignore` is written.
   const isPlain = (await readdir(folder)).every((name) => isOwnName(name, owner));
   const wasAlone =
     isPlain && hasPeers && hasData(folder) && isAlone(folder) && (await isUnused(folder, owner));

@@ -29,7 +29,7 @@ import { prepareFolder } from "./prepare-folder.ts";
 
 type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "whileLeading">>;
 
-/** After its limit, `close` gives up a call of the storage that is this old, and looks for one at this interval. In milliseconds. */
+/** After its `timeoutMs`, `close` checks every `LOOK_MS` for a storage call that has run for `STUCK_MS`, and then stops waiting. */
 const [STUCK_MS, LOOK_MS] = [500, 20];
 
 /** @internal */
@@ -58,7 +58,7 @@ export async function startReplica(options: Options) {
   let endInfo: (() => Promise<void>) | undefined;
   const stop = async (): Promise<void> => {
     await node?.stop();
-    // A start that is refused leaves the info of a killed process alone.
+    // Remove the info file only if this start has written it. After a refused start, the file of a killed process stays.
     await endInfo?.().then(() => folder.removeMemberInfo().catch(() => undefined));
     unlock?.();
   };
@@ -127,7 +127,7 @@ async function lock(folder: SharedFolder): Promise<() => void> {
 
 /** Connects to this member in memory, and to the others through its transport. So the client needs no network or credentials of its own. */
 function linkOf(node: RaftNode, transport: Transport, served: StateMachineWithClients): ClientLink {
-  // The client has gathered the calls of a loop iteration, and sends only from the next one. So its frames need not wait again.
+  // The client has already waited one turn of the event loop to collect calls. So its frames are delivered without another turn.
   const defer = (arrive: () => void): void => systemClock.soon(() => node.turnAtOnce(arrive));
   return {
     async connect(address, handler, signal) {
@@ -148,7 +148,7 @@ function replicaOf(node: RaftNode, client: Calls, watch: StorageWatch, stop: () 
   let isClosing = false;
   node.onFailure = (failure) => void client.close(stoppedBy(failure));
   node.once("stopped", () => void client.close());
-  // Only a restart of the process starts the member again. But it would also drop the last copy of deleted files.
+  // A failure normally ends the process, so that it is restarted. Not so if files were deleted: the process holds their last copy open.
   const fatal = () => (node.hasLostFiles ? undefined : node.failure);
   node.on("error", (error) => {
     if (fatal() && !isClosing && node.listenerCount("error") === 1) throw error;

@@ -19,7 +19,7 @@ export function guardVersion(folder: string, machine: Machine): void {
   } catch {
     // The folder is new, or a crash has cut the file.
   }
-  // The log may have a later version, which the code need not have a predecessor for.
+  // Skip the check if the file names a version older than all that the code has. The file may be outdated, so the log decides.
   if (stored?.name === name && stored.version >= Math.min(...machine.versions.keys()))
     machine.assertFits(stored);
   machine.onVersion = ({ version, fields, names }) => {

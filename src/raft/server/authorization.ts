@@ -155,7 +155,7 @@ export class Guard {
 
   #refuse({ role, action }: Privilege, preface = ""): RaftError {
     const problem = `${preface}may not ${action}: that needs the role ${role}`;
-    // The logger limits repetitions of a line. With the port, each new connection would get around that.
+    // The port is left out. The logger limits repetitions of a line, and each new connection would get around that with a new port.
     const host = this.#remote.replaceAll(/(?<=\]|\.\d+):\d+/g, "");
     this.#logger.warn(`RAFT_FORBIDDEN: ${this.#describe(host)} ${problem}`);
     return rejection("RAFT_FORBIDDEN", `${nameOf(this.#caller)} ${problem}`);

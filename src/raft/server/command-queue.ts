@@ -27,7 +27,7 @@ const MIN_PART = 1 / 64;
 /** A command counts once in the window for this many writes, because writes that share a command are cheap. */
 const WRITES_PER_WEIGHT = 8;
 
-/** The senders of small commands share this many places for each large command. A small command can be slow, too. */
+/** For each large command, the senders of small ones may start about this many commands in total. It is limited because a small one can be slow, too. */
 const SMALL_PER_LARGE = 8;
 
 /** The connection to which a queue belongs. */
@@ -62,17 +62,17 @@ export class CommandLoad {
     return atLimit("loggedCommands", this.logged >= this.#window);
   }
 
-  /** The weight at which the turn of a queue ends. All queues have had one when a quarter of the window is used. */
+  /** The weight that a queue may add to the log in its turn. One round of all queues fills a quarter of the window. */
   get turnWeight(): number {
     return this.#window / 4 / this.queues.size;
   }
 
   /** Adapts the window to the time that a command has taken through the log. */
   onApplied(loggedAt: number, now: number, weight: number): void {
-    // This command says nothing about the smaller window.
+    // A command that was logged before the window last shrank says nothing about the new window.
     if (loggedAt < this.#shrunkAt) return;
     const tookMs = now - loggedAt;
-    // The window cannot be what has slowed down so few commands.
+    // With so few commands, any delay comes from the disks or the network. It sets the base time, and leaves the window as it is.
     const isLight = this.queues.size === 0 && this.logged <= this.#minWindow;
     if (isLight || tookMs < this.#baseMs || this.#window === this.#minWindow) this.#baseMs = tookMs;
     if (isLight) return;
@@ -158,7 +158,7 @@ export class CommandQueue {
     this.#running.delete(id);
     if (load.queues.size === 0 || load.isTurnDue) return;
     load.isTurnDue = true;
-    // Not at once, because a command can fail while it starts.
+    // The next commands start later. A command can fail while it starts, and would then call `#startNext` recursively.
     this.#clock.soon(() => {
       load.isTurnDue = false;
       if (isApplied) this.#shed();
@@ -196,9 +196,9 @@ export class CommandQueue {
   }
 
   /**
-   * Returns a function for the part of a turn that a waiting command uses. A turn is worth the average of the clients' next commands, so that
-   * small ones keep up with a flood of large ones, as in deficit round robin (Shreedhar and Varghese, 1996). A sender whose commands are being
-   * refused is a part of the flood.
+   * Returns a function that computes which part of a turn a waiting command uses. The size of a turn is the average size of the next command of
+   * each queue. So a client with small commands can start several per turn, and keeps up with a flood of large ones, as in deficit round robin
+   * (Shreedhar and Varghese, 1996). If a sender's commands were refused lately, each of them uses a whole turn.
    */
   #costs(): (command: Uint8Array, timeout: QueueTimeout) => number {
     const sizeOf = (command?: Uint8Array): number =>

@@ -129,7 +129,7 @@ export class Outbox {
   }
 
   onDrained(): void {
-    // `#recount` adds it again as the last one.
+    // The client has just read, so `#recount` moves this outbox to the end of the set.
     this.#options.unread.large.delete(this);
     if (this.#isBehind) this.#flush();
     else this.#recount();

@@ -352,7 +352,7 @@ export class ServedConnection<Query, Result, Answer>
 
   #changeMembers(id: number, query: unknown): void {
     const request = memberRequestFrom(query);
-    // The node opens a connection to each new member.
+    // The request counts once more for each new member, because the node opens a connection to each.
     const add = request.type === "change" && isObject(request.change) && request.change["add"];
     if (!this.#begin(id, MEMBER_REQUEST_BYTES * (1 + (Array.isArray(add) ? add.length : 0))))
       return;

@@ -105,7 +105,7 @@ class KeyValueStorage implements Storage {
         [{ truncateFrom, snapshot, entries: stretchesOf(entries), compactTo, hardState }],
         0,
       );
-      // Keys find the entries here.
+      // This storage finds entries by their keys, so it drops the file positions that `LogState` has recorded.
       log.places.truncate(0);
       const to = Math.min(log.compacted.index, lastIndex);
       if (from <= to) this.#garbage.push({ from, to });
@@ -255,7 +255,7 @@ function failureOf(cause: unknown): RaftError {
   return storageFailure(cause, "the database has failed");
 }
 
-/** Ordered databases write ascending keys fastest. */
+/** Pads the index so that the keys sort like the log. Ordered databases write ascending keys fastest. */
 function entryKey(index: LogIndex): string {
   return `entry/${String(index).padStart(16, "0")}`;
 }

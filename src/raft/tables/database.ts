@@ -100,7 +100,7 @@ export class Database {
       Promise.resolve().then(() => arrayFrom(decode(unseal(path, bytes)))),
     );
     const [version, storeId, number, generation, index, moving] = content;
-    // Data that counts as missing is deleted.
+    // Throw instead of returning `false`, because the caller would then discard the data.
     if (version !== VERSION) {
       const text = `the tables have version ${String(version)} of their format, expected version ${VERSION}`;
       throw new RaftError(
@@ -259,7 +259,7 @@ export class KeptMemory {
   /** Each batch is synced. Otherwise a loss of power could drop one of them but not the next, and the state would count as lost. */
   async write(batchBytes: number, isSpaceLow: boolean): Promise<void> {
     const database = this.#database;
-    // Damage may have interrupted a command.
+    // Keep nothing after damage: it may have interrupted a command, and left the memory inconsistent.
     const isUseless = database.number === 0 || database.damage !== undefined;
     const parts = isUseless || isSpaceLow ? [] : (this.#save?.() ?? []);
     this.#save = undefined;

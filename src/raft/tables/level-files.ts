@@ -53,7 +53,7 @@ export interface FileSize {
   readonly size: number;
 }
 
-/** A smaller state travels as records within a second, and leaves its deleted data behind. */
+/** Minimum size for a copy as files. A smaller state is sent as records, which takes under a second and leaves out deleted data. */
 const MIN_BYTES = 4 * 1024 * 1024;
 const SAMPLED_FILES = 8;
 const PART_BYTES = 256 * 1024;
@@ -95,7 +95,7 @@ export class LevelFiles implements StateFiles {
     const pins: (() => Promise<void>)[] = [];
     try {
       const files = await this.#owner.betweenBatches(() => this.#capture(handles, pins));
-      // The pin also holds the present write buffer, which must not fill up.
+      // The pin keeps the current write buffer in memory. Switch to a new buffer now, while the pinned one is still small.
       void this.#store.emptyBuffer();
       const header = encodeBlock(encode(pack(headerRule, { format: this.#owner.format(), files })));
       onSize(header.length + bytesIn(files));
@@ -136,7 +136,7 @@ export class LevelFiles implements StateFiles {
 
   async checkOwn(name: string): Promise<boolean> {
     const error = TABLE.test(name) && (await this.#errorIn(name));
-    // If it is gone, a compaction has taken the data to another file, whose new checksums would hide the damage.
+    // A missing file counts as damaged, too. A compaction has moved its data to another file, whose new checksums would hide the damage.
     const isDamaged = error instanceof DamagedFile || codeOf(error) === "ENOENT";
     if (isDamaged) this.#owner.onDamage(new DamagedFile(join(this.#path, name), error));
     return isDamaged;
@@ -210,7 +210,7 @@ export class LevelFiles implements StateFiles {
     handles: Map<string, FileHandle>,
     pins: (() => Promise<void>)[],
   ): Promise<readonly FileSize[]> {
-    // A pin would keep the buffer in memory, and the receiver would have to replay its log.
+    // Empty the write buffer first. Otherwise the pin would keep it in memory, and the receiver would have to replay LevelDB's log.
     await this.#store.emptyBuffer();
     const manifest = (await readFile(join(this.#path, "CURRENT"), "utf8")).trimEnd();
     const others: FileSize[] = [];
@@ -223,7 +223,7 @@ export class LevelFiles implements StateFiles {
       handles.set(name, file);
       others.push({ name, size: (await file.stat()).size });
     }
-    // Compactions go on in another thread.
+    // Compactions go on in another thread. So repeat until the list of files is the same before and after the pin.
     for (;;) {
       const tables = this.#store.tableFiles();
       pins.push(this.#store.pin());

@@ -31,7 +31,7 @@ export class LevelHost implements DatabaseHost, StoreReader {
       await database.open();
       this.#database = database;
     };
-    // The tables then open the database alone, and report the error themselves.
+    // Errors are ignored. The tables then open the database without a host, and report the error themselves.
     return (this.#changing = this.#changing.then(change).catch(() => undefined));
   }
 

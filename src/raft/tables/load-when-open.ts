@@ -31,7 +31,7 @@ export function loadWhenOpen(
     reclaim: async (effort) => await durable.reclaim?.(effort),
     checkFiles: async () => await durable.checkFiles?.(),
     probePool: durable.probePool,
-    // The node counts on the space that it frees, so it must not be faked.
+    // `discard` gets no default, because the node relies on the space that it frees.
     discard: durable.discard?.bind(durable),
     interrupt: () => durable.interrupt?.(),
     skipDamage: () => durable.skipDamage?.(),

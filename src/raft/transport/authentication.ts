@@ -79,7 +79,7 @@ export const credentialRules: Rules<keyof Credentials> = { secret: anything, tls
 
 export const memberCredentialRules: Rules<keyof MemberCredentials> = {
   ...credentialRules,
-  // A token in place of its name would stay valid. The message contains no value for the same reason.
+  // Refuse a token in place of a name, because listing it would not revoke it. The message leaves out the value, which may be a token.
   revoked: (name, value) =>
     Array.isArray(value) &&
     value.every((item) => typeof item === "string" && item !== "" && !item.includes(TOKEN_PREFIX))
@@ -126,7 +126,7 @@ export class Security {
     return this.#loaded.credentials;
   }
 
-  /** Throws `RAFT_INVALID_OPTION` without credentials. No address says who can reach a stream of the user. */
+  /** Throws `RAFT_INVALID_OPTION` without credentials, because a user's streams may be public. */
   assertFitForStreams(): void {
     if (this.#loaded.context === undefined)
       throwIfInvalid([

@@ -40,7 +40,7 @@ const digits = Object.assign(integer(1), { pack: String, unpack: Number });
 
 const IDENTITY = {
   name: anyText,
-  // A leader writes the id and the address to its log.
+  // The id and the address have strict rules, because a leader writes them to its log.
   nodeId: memberId,
   clusterUid: anyText,
   address: memberAddress,

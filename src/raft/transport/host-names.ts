@@ -65,7 +65,7 @@ interface ChoiceOptions {
 /** Waits are counted in steps of this many milliseconds, so that a pause of this process does not make an address look silent. */
 const STEP_MS = 50;
 
-/** Number of steps for which the first address is tried alone if the cluster is known, and for which the others may answer after one has. */
+/** If the cluster is known, the first address is tried alone for `ALONE_STEPS`. After one address has answered, the others get `SILENT_STEPS`. */
 const ALONE_STEPS = 2;
 const SILENT_STEPS = 10;
 
@@ -111,7 +111,7 @@ export async function chooseAddress<Accepted extends { readonly clusterUid: stri
     const isDecided =
       attempts.some(({ accepted }) => accepted) || refusalIn(attempts) !== undefined;
     if (!isDecided && !attempts.some(({ error }) => isRefusal(error))) continue;
-    // A single refusal may come from a stale record, so the others get longer. But a silent address must not hide it forever.
+    // A single refusal may come from a stale DNS record, so the other addresses get four times as long. After that, the refusal is reported.
     steps += isDecided ? 1 : 1 / 4;
     onProgress?.();
   }

@@ -41,7 +41,7 @@ export class TcpPeer {
   link: PeerLink | undefined;
   readonly #name: string;
   readonly #context: TcpContext;
-  /** For the last attempt of a round, and the last one at a new address. Aborting a controller ends its attempt, or closes its connection. */
+  /** The controllers of the last attempt in a round, and of the last attempt at a new address. An abort ends the attempt, or closes its connection. */
   readonly #controllers = new Map<Occasion, AbortController>();
   /** The address of the connection, and when it was opened. */
   #address = "";
@@ -122,7 +122,7 @@ export class TcpPeer {
     this.#skipped = "";
     for (const address of [...addresses.slice(first), ...addresses.slice(0, first)]) {
       if ((await this.#dial(address, "round")) || this.#closed || this.link !== undefined) return;
-      // The peer was at this address. The other ones may take seconds to fail.
+      // The peer's last address has failed, so report it as gone now. The other addresses may take seconds to fail.
       if (address === this.#address) this.#reportIfGone(undefined);
     }
     this.#retryLater();
@@ -180,7 +180,7 @@ export class TcpPeer {
       // once would be dialled again and again without a pause.
       if (this.#hasLasted()) this.#rounds = 0;
       this.#retryLater();
-      // `tryOtherAddresses` closes the connection to a peer that runs.
+      // If `tryOtherAddresses` has closed the connection, the peer still runs, and must not be reported as gone.
       if (this.#skipped === "") this.onEnded(link);
     });
     this.link = link;

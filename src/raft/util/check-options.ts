@@ -208,7 +208,7 @@ export function format(value: unknown): string {
   if (typeof value === "string") return JSON.stringify(value);
   const text = inspect(value, { depth: 0, breakLength: Infinity });
   if (!isObject(value) || !(Symbol.for("nodejs.util.inspect.custom") in value)) return text;
-  // Such a class can print itself like a valid value. The tag comes first, because bundlers shorten the names of classes.
+  // A class with its own `inspect` can look like a valid value, so add its name. Prefer the tag, because bundlers shorten class names.
   const name = String(Reflect.get(value, Symbol.toStringTag) ?? value.constructor?.name);
   return text.includes(name) || ArrayBuffer.isView(value) ? text : `${name}(${text})`;
 }
@@ -217,7 +217,7 @@ export function isObject(value: unknown): value is Readonly<Record<string, unkno
   return typeof value === "object" && value !== null;
 }
 
-/** Up to this number, V8 keeps the fields with numbers as names in an array, however empty that is. */
+/** Below this index, V8 stores an object's numeric keys in an array, even if most of that array is empty. */
 const FAR_INDEX = 5000;
 const ORDINARY = { writable: true, enumerable: true, configurable: true };
 
@@ -225,7 +225,7 @@ const ORDINARY = { writable: true, enumerable: true, configurable: true };
  * Sets a field of a new object, also one that is named `__proto__`. All code that decodes or copies a value must use it: an assignment, a
  * spread, `Object.fromEntries` and `structuredClone` each need 12 KB for `{ 1000: 1 }`. `JSON.parse` does not have this fault.
  *
- * `count` is the number of earlier fields. They pay for a gap, because V8 would otherwise change the form of a dense object at each field.
+ * `count` is the number of earlier fields. More fields allow a larger gap, so that V8 does not convert a dense object at each field.
  */
 export function putField(item: object, key: string, value: unknown, count: number): void {
   if (key.charCodeAt(0) <= 57 && Number(key) > 4 + 16 * count) prepareGap(item, Number(key));

@@ -122,7 +122,7 @@ export function readiness(
     ready ??= untilReady()
       .catch(() => false)
       .finally(() => (ready = undefined));
-    // A race for each request would stay in memory until the member is ready.
+    // All requests share one race. With one race per request, each would stay in memory until the member is ready.
     readyInTime ??= Promise.race([ready, delay(READY_WITHIN_MS, false, { ref: false })]).finally(
       () => (readyInTime = undefined),
     );

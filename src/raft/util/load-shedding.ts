@@ -103,7 +103,7 @@ export class Shedder {
   }
 }
 
-/** Beyond a limit, this part of it is left for senders that use little. */
+/** Extra room above a limit, as a fraction of that limit. Only senders that use little get it. */
 const RESERVE = 1 / 4;
 
 /** A queue in which the senders take turns. The calls of each sender keep their order. */

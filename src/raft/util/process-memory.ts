@@ -15,7 +15,7 @@ const THRESHOLD_BYTES = 128 * 1024;
 /** Growth of the heap between two full collections. By default, V8 lets it grow to four times its live size. */
 const GROWTH_PERCENT = 25;
 
-/** The slack is `factor` times the bytes that the log gets in a period, beyond `lightBytes`. So full collections stay rare at any rate. */
+/** The allowed garbage (slack) is `factor` times the bytes above `lightBytes` that the log gets per period. So full collections stay rare. */
 const WRITES = { periodMs: 1000, lightBytes: 4 * MIB, factor: 3 };
 
 /** Maximum bytes of garbage and freed memory that heavy writes may add. */
@@ -36,7 +36,7 @@ export function saveMemory(): void {
     const former = slack;
     const most = Math.max(0, Math.min(MAX_SLACK_BYTES, spareMemory() / 4));
     const wanted = WRITES.factor * (bytes - WRITES.lightBytes);
-    // It falls slowly, so that a short pause does not end it.
+    // The slack falls slowly, so that it survives a short pause in the writes.
     slack = Math.min(most, Math.max(0, wanted, slack - most / 4));
     bytes = 0;
     if (former + slack > 0) allowSlack(slack);
@@ -50,7 +50,7 @@ function allowSlack(bytes: number): void {
   const { used_heap_size: heap, external_memory: buffers } = getHeapStatistics();
   const percent = GROWTH_PERCENT + Math.round((100 * bytes) / (heap + buffers));
   setFlagsFromString(`--heap-growing-percent=${percent}`);
-  // Unless a limit is set, glibc raises both whenever a large buffer is freed, such as a batch of LevelDB, and keeps more and more.
+  // Unless they are set, glibc raises both thresholds whenever a large buffer is freed, such as a LevelDB batch, and keeps ever more memory.
   callGlibc("int mallopt(int, int)", M_TRIM_THRESHOLD, THRESHOLD_BYTES + Math.round(bytes / 8));
   callGlibc("int mallopt(int, int)", M_MMAP_THRESHOLD, THRESHOLD_BYTES + Math.round(bytes / 64));
 }

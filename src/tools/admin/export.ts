@@ -130,8 +130,8 @@ async function workflowsIn(snapshot: Snapshot): Promise<readonly Workflow[]> {
 }
 
 /**
- * Returns a function that gives the head of the line for a job that must not be imported. A parent that is added again starts its children
- * again, and a job that waits behind a skipped one for their key would overtake it.
+ * Returns a function that gives the first fields of the "skipped" line for a job that must not be imported, or else `undefined`. Besides started
+ * workflows, these are their children, which the parent starts again, and later jobs with the same key, which would overtake them.
  */
 async function skipping(
   snapshot: Snapshot,
@@ -285,7 +285,7 @@ async function* schedulesIn({ snapshot, counts }: Source): AsyncGenerator<string
 async function* inOrder(all: AsyncIterable<Ranked>): AsyncGenerator<string> {
   const path = join(tmpdir(), `quorate-export-${randomUUID()}`);
   const file = openSync(path, "wx+", PRIVATE_FILE);
-  // The open file remains, and no end of the process can leave it behind.
+  // The file stays usable while it is open, and disappears however the process ends.
   unlinkSync(path);
   try {
     const places: Record<"part" | "order" | "start" | "length", number>[] = [];

@@ -54,13 +54,13 @@ export type ImportCounts = Record<
 const MAX_BATCH_ITEMS = 500;
 const MAX_BATCH_BYTES = 512 * 1024;
 
-/** Number of shapes that are checked before the import. The members refuse the rows of further ones when they arrive. */
+/** Maximum number of shapes (a table and its last migration) that are checked before the import. Further ones are checked when they are written. */
 const SAMPLES = 10_000;
 
 /** Number of lines with failed rows that an error names. */
 const NAMED_LINES = 100;
 
-/** A migration throws for a row, or returns an invalid one. */
+/** Thrown if a migration throws for a row, or returns an invalid row. */
 class FailedRow extends Error {}
 
 type Sample = readonly [line: number, shape: Item["shape"]];
@@ -297,7 +297,7 @@ interface Import {
 
 /** Returns the key with the number of the last line of this kind that was handled. */
 function progressKey({ name, overwrite }: Import, kind: Item["kind"]): string {
-  // A later import with `overwrite` replaces the keys that this one keeps, but adds no job again.
+  // `overwrite` has its own progress for keys. So a second import with it replaces the keys that the first has kept, but adds no job again.
   return `${name}/${kind === "keys" && overwrite ? "overwritten" : kind}`;
 }
 
@@ -311,7 +311,7 @@ async function* keysToWrite(job: Import, path: string): AsyncGenerator<Line> {
   }
 }
 
-/** Writes the lines with these numbers in one transaction. Their batches write them again, and count them. */
+/** Writes the lines with these numbers in one transaction. The regular batches later write them again, and count them then. */
 async function writeTogether({ db, modules }: Import, path: string, numbers: ReadonlySet<number>) {
   const items: Item[] = [];
   for await (const line of linesIn(path))
@@ -354,7 +354,7 @@ async function write(job: Import, batch: readonly Item[]): Promise<void> {
     });
     for (const fate of fates) counts[fate] += 1;
   } catch (error) {
-    // The values that exist count for the limit of a transaction, too.
+    // Split a batch that is too large. The existing values count toward the size limit of a transaction, too.
     if (!isRaftError(error, "RAFT_TOO_LARGE") || batch.length === 1) throw error;
     await write(job, batch.slice(0, batch.length >> 1));
     await write(job, batch.slice(batch.length >> 1));

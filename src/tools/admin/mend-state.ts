@@ -1,6 +1,6 @@
 /**
- * Makes one state from temporary copies of damaged ones. The newest state is the base. Older ones first apply the log up to its index,
- * because a record of another index could be outdated. A copy that meets damage on that way gives nothing.
+ * Builds one state from temporary copies of several damaged states. The newest state is the base, and the others (donors) fill its gaps. A donor
+ * first applies the log up to the base's index, so that its records are current. It is left out if it meets damage meanwhile.
  */
 
 import { storedCommit } from "../../raft/core/state.ts";
@@ -95,10 +95,10 @@ function indexOf({ database }: Source): LogIndex {
 /** Applies the log up to the index of `base`. Returns whether the state is there. */
 async function advance(source: Source, base: Source, all: readonly RescuedCopy[]) {
   const [{ copy, database }, index] = [source, indexOf(base)];
-  // Later entries may not be committed.
+  // The log of a donor is used only up to its commit index, because later entries may never have been committed.
   const endOf = (each: RescuedCopy) => (each === base.copy ? index : storedCommit(each.state));
   if (indexOf(source) === index) return true;
-  // A command would take a missing record for a deleted one.
+  // A copy with gaps cannot apply commands: they would treat a missing record as deleted.
   if (source.gaps.length > 0) return false;
   await database.store.close();
   const machine = copy.create() as Required<StateMachine>;
@@ -137,7 +137,7 @@ async function mend({ database, gaps }: Source, donors: readonly Source[]): Prom
       );
       continue;
     }
-    // A record that is intact in the base may be old, so it cannot replace a damaged one of the donor.
+    // Replace the whole range. Even intact records in a gap may be outdated, so none is kept, even if the donor's record is damaged.
     await store.clear({ start: prefix + gap.first, end: `${prefix}${gap.last}\0` });
     for await (const page of pagesOf(donor.database, gap))
       await write(page.map(([path, record]) => [prefix + path, record]));

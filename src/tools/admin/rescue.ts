@@ -61,7 +61,7 @@ const RELAY_ATTEMPTS = 3;
 /** A member that has answered, and a client that reaches it. */
 interface Survivor extends RemoteStatus {
   readonly client: MemberClient;
-  /** Its backup, if that ends before its log does. */
+  /** The member's backup, if an earlier attempt got one that ends before the member's log does. */
   readonly partial?: CapturedState;
 }
 
@@ -127,7 +127,8 @@ export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>):
     const { id, client, members, lastIndex, partial } = best;
     left = left.filter((each) => each.id !== id);
     try {
-      // A leader adds new instances as learners until it notices its loss. But an empty instance with a voter's name has another disk.
+      // A voter counts as silent unless its data has answered: an empty instance with its name has another disk. For a learner, any answer
+      // counts, because a leader keeps adding empty instances as learners until it notices that it has lost its majority.
       const silent = members
         .filter((each) => !has(each.learner ? answers : survivors, each.id))
         .map((each) => each.id);
@@ -158,7 +159,7 @@ async function openState(best: RescuedCopy, all: readonly RescuedCopy[]) {
   const mending = files && (await import("./mend-state.ts"));
   const { copy, lost = [] } = (await mending?.mendState(best, all, minIndex)) ?? {};
   if (copy !== undefined) machine = copy.create();
-  // The log can make up for the losses.
+  // If records are lost but the log is complete, do without the durable state: the log can rebuild it.
   if (machine?.durable === undefined || (lost.length > 0 && hasAll)) return { refused: [] };
   const index = await machine.durable.open((copy ?? best).storeId).catch((cause: unknown) => {
     if (lost.length === 0) throw cause;
@@ -209,7 +210,7 @@ async function answersAt(
   const full = direct.filter(hasData);
   for (const each of direct)
     if (!hasData(each)) problems.push(`${each.address}: ${each.id} has no data`);
-  // The addresses in the log may be stale or out of reach, but the members have found each other.
+  // Ask the missing members through those that have answered. The addresses in the log may be stale, or unreachable from here.
   const relaying = full.flatMap(({ client, members }) =>
     members.filter(({ id }) => !has(full, id)).map(({ id }) => askThrough(client, id)),
   );

@@ -72,7 +72,7 @@ class Reader {
     this.isDamaged ||= manifest !== current;
     const { tables, firstLog } = this.#listIn(read(manifest as string));
     const logs = names.filter((name) => isLog(name) && parseInt(name) >= firstLog);
-    // Otherwise the manifest has lost records, and with them tables that no gap would name.
+    // The manifest's first log must exist. If not, the manifest has lost records, so tables could be missing without a reported gap.
     expect(logs.some((name) => parseInt(name) === firstLog));
     for (const table of tables) {
       const name = `${String(table.number).padStart(6, "0")}.ldb`;
@@ -171,7 +171,7 @@ class Reader {
         blocks.entriesIn(block, (tagged, value) => {
           const key = tagged.subarray(0, -TAG_BYTES);
           const change = this.#change(key, tagged[key.length] === 0 ? undefined : value);
-          // A deletion has no checksum, and a damaged key can be that of another record.
+          // From a damaged block, take only values whose key is in its range. A deletion has no checksum, and its damaged key could hit another record.
           if (isRight || (change[1] !== undefined && covers(gap, change[0]))) changes.push(change);
         });
         expect(isRight);

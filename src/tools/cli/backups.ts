@@ -63,7 +63,7 @@ export async function saveState(
   };
   const close = () => Promise.all(clients.map((client) => client.close()));
   return await withStop(async (stop) => {
-    // The next part of the state never arrives then, so the incomplete file is deleted. A pipe may never be read.
+    // On Ctrl-C, close the clients: the backup then fails, and deletes its incomplete file. With a pipe, exit, because the write may block forever.
     onAbort(stop, () => (path === STANDARD ? process.exit(1) : void close()));
     try {
       const reach = (addresses: readonly string[]): Clients => {
@@ -158,7 +158,7 @@ export function withInput<Value>(
     const source = path === STANDARD ? "the standard input" : path;
     const name = `(${statSync(copy).size} bytes from ${source})`;
     return await use(copy).catch((error: unknown) => {
-      // The user does not know the copy. The size shows a download that has failed.
+      // Name the input instead of the temporary copy. Its size helps to notice a failed download.
       if (isRaftError(error)) error.message = error.message.replaceAll(copy, () => name);
       throw error;
     });

@@ -7,7 +7,7 @@
 import { PROGRAMS, runAndReport } from "./run.ts";
 import { printError } from "./terminal.ts";
 
-// LevelDB has no option for the mode of its files. The reports of the simulator and the benchmark hold no data of users.
+// Keep data files private with the umask, because LevelDB has no option for their mode. The simulator and the benchmark write no user data.
 if (!Object.hasOwn(PROGRAMS, process.argv[2] ?? "")) process.umask(0o077);
 
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {

@@ -61,7 +61,8 @@ export async function listJobs(client: Client, fields: Fields): Promise<Answers[
   const mayRead = budget(first.length === 0 ? undefined : AFTER_EXACT_MS);
   const from = after?.replace(/^!/, "");
   const { items, next } = await fillPage(from, read, search === "" ? undefined : matches, mayRead);
-  // The lists contain the exact job, too, and cancelled jobs can have its id and state. So a position begins with "!" until it has passed one.
+  // The exact match is shown first, so its second appearance in the list must be dropped, but only once: a cancelled job can have the same id and
+  // state. The position of the next page begins with "!" while that second appearance is still to come.
   const ahead = after === undefined || after !== from ? exact : undefined;
   const twin = items.find((job) => job.id === ahead?.id && job.state === ahead.state);
   const lines = [...first, ...items.filter((job) => job !== twin)].map(lineOf);
@@ -94,7 +95,7 @@ export async function readJob(client: Client, { text, optional }: Fields): Promi
   return { job: { ...facts, ...values, ...steps, attempts, error, stack, failures } };
 }
 
-/** During the pause of a restored cluster, all queues look paused. Resuming one would start nothing, and would clear its own pause. */
+/** Rejects while a restored cluster is paused. All queues look paused then, and resuming one would only clear its own pause. */
 export async function refuseIfAllPaused(client: Client): Promise<void> {
   const { answer } = await callsOf(client).ask(
     { type: "queues", after: undefined, limit: 1 },

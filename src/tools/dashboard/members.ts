@@ -99,7 +99,7 @@ export function viewOf(
   const others = answers.flatMap((answer): readonly Member[] => {
     const { status, address, isAnswering } = answer;
     if (known.some(({ id }) => id === status?.id)) return [];
-    // An address without an answer can be another one of a known member.
+    // Hide an address that does not answer, because it may be a second address of a known member.
     if (!isAnswering && known.length > 0) return [];
     const id = status?.id ?? address;
     return [memberFrom({ id, address }, "outsider", undefined, answer, control(id))];
@@ -121,7 +121,7 @@ function memberFrom(
   control: Control | undefined,
 ): Member {
   const status = answer?.status;
-  // A process that was killed or paused a moment ago has answered recently.
+  // A process that was killed or paused a moment ago would still count as answering, so its known state takes precedence.
   const isHeld = control === "killed" || control === "paused" || control === "ended";
   const isAnswering = answer?.isAnswering === true && !isHeld;
   return {
@@ -138,7 +138,7 @@ function memberFrom(
       snapshot: status.snapshotIndex,
     },
     disk: status?.disk,
-    // Without new entries, the leader's number would show a dead member as up to date, and also one that still restores.
+    // Hide the lag of a member that is silent or restoring. On an idle cluster, it would be 0, and the member would look up to date.
     behind: isAnswering && status?.progress === undefined ? behind : undefined,
     problem: isHeld
       ? undefined

@@ -116,7 +116,7 @@ export class DiskMeter {
 
   async #measure(): Promise<void> {
     const { freeBytes, totalBytes } = await this.#gauge.space();
-    // A database has removed or added files. If the folder was counted during a compaction, it would seem to be full for too long.
+    // Count the folder again if the free space has jumped. A count from the middle of a compaction would make it look full for too long.
     const hasChanged = Math.abs(freeBytes - this.#counted.freeBytes) > this.#stepBytes;
     const isDue = this.#untilNext <= 0 || systemClock.now() >= this.#counted.expiresAt;
     if (hasChanged || isDue) await this.#count(freeBytes);
@@ -167,7 +167,7 @@ export class DiskMeter {
     const { freeBytes, reserveBytes } = this.usage;
     if (freeBytes < reserveBytes) return;
     const { segmentBytes } = this.#settings;
-    // A large database has a large write buffer, and cannot even start unless it can turn that into a file.
+    // A large database needs more ballast: at its start, it must write its large write buffer to a file.
     const segments = this.#counted.stateBytes > 2 * segmentBytes ? 4 : 1;
     const size = Math.floor(Math.min(segments * segmentBytes, reserveBytes / 4));
     if (size <= this.#ballastBytes) return;

@@ -24,7 +24,7 @@ interface Results extends Record<"close" | "fsync" | "fdatasync" | "rename" | "u
 
 type Reply = { readonly value: unknown } | { readonly error: { readonly message: string } };
 
-/** The program is a text, so that bundlers need not find it, and because Node reads the files of modules in the pool. */
+/** The thread's program. It is a string so that bundlers need not find a file, and because Node would read a file in the shared thread pool. */
 const PROGRAM = `const fs = require("node:fs"), { parentPort, workerData } = require("node:worker_threads");
 parentPort.on("message", ([name, ...values]) => {
   if (name === "read" || name === "write") values[1] = workerData;

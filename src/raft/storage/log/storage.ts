@@ -79,7 +79,8 @@ export class LogStorage implements Storage {
     this.#meter?.onWritten(sizeOf(entries));
     await writer.add({ truncateFrom, snapshot, entries, compactTo, hardState });
     if (meta !== undefined) snapshots.onSwitched(meta);
-    // Compacted segments are removed after the next record, which an idle member never writes. A later write reports a failure.
+    // Compacted segments are only removed after the next record. If space is short, write an empty one, because an idle member would write none.
+    // If that fails, the next write reports it.
     const isUrgent = compactTo !== undefined && this.#meter?.isNear === true;
     if (isUrgent && this.#closing === undefined) writer.add({}).catch(() => undefined);
   }
@@ -158,7 +159,7 @@ export class LogStorage implements Storage {
     const snapshots = new Snapshots({ folder, storeId, later });
     const context = { member: name, state, segments, guard };
     const writer = new Writer(context, number);
-    // The segments end the changes of all files, also those of snapshots.
+    // The parts close in reverse order. `segments` closes before `snapshots`, because it waits for the file operations of both.
     this.#parts.push(guard, snapshots, segments, writer);
     this.#session = { ...context, snapshots, writer };
 

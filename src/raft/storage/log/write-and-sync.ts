@@ -84,7 +84,7 @@ export class Writer {
     const { places, checkpoint } = state;
     const former = segments.current;
     let segment = former;
-    // Segments that are unused because of this record stay until the next one, in case this one gets damaged.
+    // Segments that this record makes unnecessary are kept until the next record, in case this one gets damaged.
     const neededFrom = places.count === 0 ? (segment?.base ?? 0) : places.at(0).address;
     const number = this.number + 1;
     let record = encodeRecord(this.#buffer, number, changes);
@@ -105,7 +105,7 @@ export class Writer {
     segments.retire(neededFrom);
     segments.prepare();
 
-    // The guard must show the loss of each segment, and of each term, vote, longer promise and bootstrap record, on which other members rely.
+    // Save the guard now if other members will rely on this record, or if it begins a segment. The loss of such a record must be noticed.
     const { currentTerm, votedFor, promiseMs } = state.hardState;
     const isUrgent =
       segment !== former ||

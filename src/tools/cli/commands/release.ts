@@ -15,7 +15,7 @@ import { call, type Answer } from "../call.ts";
 import { Exit, UsageError } from "../failures.ts";
 import { print, tableWithHeadings } from "../terminal.ts";
 
-/** A decision is repeated this often, because a new leader does not know it. */
+/** Maximum number of times that an operator's decision is sent. Only the leader keeps it, so a new leader must get it again. */
 const ATTEMPTS = 30;
 const PAUSE_MS = 500;
 

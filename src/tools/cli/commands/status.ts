@@ -87,7 +87,7 @@ async function show(flags: ClientFlags & { readonly ready?: string | true }): Pr
   if (flags.ready === undefined && reports.some(needsOperator)) throw new Exit(1);
 }
 
-/** A member that was just repaired waits for nothing, although the last check still speaks against it. */
+/** Whether a member needs an operator. One that was just repaired does not: the last check still names it, but it waits for nothing. */
 function needsOperator(reply: Report): boolean {
   if ("error" in reply || reply.status.waitingFor === undefined) return false;
   const { id, verification } = reply.status;
