@@ -8,7 +8,6 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/transport/frame",
     "raft/transport/handshake.ts",
     "raft/transport/host-names.ts",
-    "raft/transport/peer",
     "raft/transport/tcp",
     "raft/transport/tls.ts",
     "raft/transport/tokens.ts",

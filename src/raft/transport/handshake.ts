@@ -23,14 +23,16 @@ import { memberAddress, memberId } from "../codec/log-entries.ts";
 import { anyText, fields, pack, refined, unpackChecked } from "../codec/rules.ts";
 import { isRaftError, messageOf, RaftError } from "../errors.ts";
 import type { Caller, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
+import type { TransportContext, TransportHandler } from "../interfaces/transport.ts";
 import { integer, optional } from "../util/check-options.ts";
 import { version as packageVersion } from "../util/environment.ts";
 import { frameOf, type Frame } from "./frame.ts";
 import { KEEP_ALIVE_MS, type FrameSocket } from "./frame-socket.ts";
 import { WIRE_VERSION } from "./messages.ts";
-import type { Introduced, TcpContext } from "./peer-link.ts";
+import type { Dial } from "./dial.ts";
+import type { LogOnce } from "../util/logging.ts";
 import { nameIn, wrongCluster } from "../util/address.ts";
-import { wrongNode } from "./authentication.ts";
+import { wrongNode, type Security } from "./authentication.ts";
 import type { Origin } from "./tcp-server.ts";
 
 const MAGIC = "quorate";
@@ -62,6 +64,26 @@ const identityRule = refined(fields(IDENTITY), ({ name, nodeId }) =>
 
 /** Random id of this process, by which a member recognizes the connections of one client. */
 let processId: string | undefined;
+
+/** The parts of a started `TcpTransport` that its connections use. */
+export interface TcpContext extends TransportContext {
+  readonly handler: TransportHandler;
+  readonly dial?: Dial | undefined;
+  readonly security: Security;
+  readonly log: LogOnce;
+  /** Random id of this start of the member. */
+  readonly run: string;
+}
+
+/** A member that has introduced itself. */
+export interface Introduced {
+  readonly type: "peer";
+  readonly peer: PeerIdentity;
+  /** Interval at which the member sends keep-alive frames, in milliseconds. */
+  readonly keepAliveMs: number;
+  /** Random id that the member has chosen at its current start. */
+  readonly run: string;
+}
 
 /** The result of a handshake between members. If the connection is lost instead, the functions below reject. */
 export type PeerResult = Introduced | Refused;
