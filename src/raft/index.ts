@@ -1,5 +1,6 @@
-/** Exports of `quorate/raft`: a member for a state machine of your own, its storages, tables and transports, and their interfaces. */
+/** Exports of `quorate/raft`: a member for a state machine of your own, its metrics, storages, tables and transports, and their interfaces. */
 
+export type { CallOptions, ReadOptions } from "./client/options.ts";
 export type { BootstrapRecord } from "./core/bootstrap.ts";
 export type { PeerStatus } from "./core/status.ts";
 export type { LogIndex, Role, Term } from "./core/types.ts";
@@ -82,6 +83,8 @@ export type {
   CommandResult,
   Definition,
 } from "./definition/definition.ts";
+export type { MonitoringEvents } from "./util/diagnostics-channels.ts";
+export { Metrics, onEvent } from "./util/metrics.ts";
 export { isRefusal, Refusal } from "./util/refusal.ts";
 export type { StandardSchema } from "./util/schemas.ts";
 export type { ReplicateOptions, ServiceOptions } from "./replicate/options.ts";

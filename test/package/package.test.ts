@@ -163,7 +163,7 @@ describe("the code that a program loads", () => {
     "native code": /\.node$/,
     simulator: /^dist\/sim\//,
     benchmark: /^dist\/bench\//,
-    library: /^dist\/src\/raft\/(core|node|cluster|storage|tables)\//,
+    library: /^dist\/src\/raft\/((core|node|cluster|storage|tables)\/|util\/metrics)/,
     member: /^dist\/src\/(raft\/server|store\/(member|state|metrics|embed\/member))/,
     "two-phase commit": /^dist\/src\/store\/two-phase\//,
     adapters: /^dist\/src\/store\/adapters\//,
@@ -193,11 +193,13 @@ describe("the code that a program loads", () => {
     expect(modules).toBeLessThanOrEqual(0.6 * FORMER_FILES);
   });
 
-  test("a program with replicate loads nothing of the store", async () => {
+  test("a program with replicate and its metrics loads nothing of the store", async () => {
     const { parts } = await loadedBy(`
-      import { replicate } from "quorate/raft";
+      import { Metrics, replicate } from "quorate/raft";
+      const metrics = new Metrics();
       const list = await replicate({ name: "test", initial: [], commands: { push: (all, n) => all.push(n) }, data: ${JSON.stringify(await temporaryFolder())} });
       await list.propose("push", 1);
+      if (!/^quorate_leader.* 1$/m.test(metrics.text())) process.exit(1);
       await list.close();`);
 
     expect(parts).toEqual(["koffi", "native code", "library", "member"]);

@@ -47,6 +47,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "store/adapters/socket-io.ts",
     "raft/util/exchange.ts",
     "raft/util/http-responses.ts",
+    "raft/util/metrics.ts",
     "store/client/traces.ts",
     "store/http/",
     "store/metrics/",

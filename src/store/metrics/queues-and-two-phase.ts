@@ -3,7 +3,7 @@
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import type { QueueReport } from "../protocol/jobs.ts";
 import type { RaftNode } from "../../raft/node/node.ts";
-import { Metric } from "./prometheus.ts";
+import { Metric } from "../../raft/util/metrics.ts";
 import type { StoreCalls } from "../client/calls.ts";
 import { readDecided } from "../two-phase/records.ts";
 import type { RangeQuery } from "../protocol/keys.ts";

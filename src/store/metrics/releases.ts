@@ -3,7 +3,7 @@
 import type { RaftNode } from "../../raft/node/node.ts";
 import { labelOf } from "../protocol/indexes.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
-import { Metric } from "./prometheus.ts";
+import { Metric } from "../../raft/util/metrics.ts";
 
 export async function readReleaseMetrics(member: Pick<RaftNode, "read">): Promise<string> {
   const ask = async <Query extends MachineQuery>(query: Query) =>

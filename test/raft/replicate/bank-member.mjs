@@ -1,7 +1,6 @@
 // A process of `banks.ts`: `bank-member.mjs CODE OPTIONS`. CODE names the mistake that this process has.
 
-import { Metrics } from "quorate/integrations";
-import { Refusal, replicate } from "quorate/raft";
+import { Metrics, Refusal, replicate } from "quorate/raft";
 
 const [code, options] = [process.argv[2], JSON.parse(process.argv[3])];
 

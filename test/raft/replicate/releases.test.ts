@@ -10,7 +10,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { MemoryDisk, memoryStorage, replicate } from "../../../src/raft/index.ts";
 import type { Replicated } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
-import { Metrics } from "../../../src/store/metrics/index.ts";
+import { Metrics } from "../../../src/raft/util/metrics.ts";
 import { Lines, threeMembers } from "../../store/embed/members.ts";
 import { occupy, LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 

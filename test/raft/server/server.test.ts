@@ -2,7 +2,7 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
-import { Metrics } from "../../../src/store/metrics/index.ts";
+import { Metrics } from "../../../src/raft/util/metrics.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { Reads } from "../../../src/raft/node/reads.ts";

@@ -21,7 +21,7 @@ import { join, relative } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
-import { Metrics } from "../../../src/store/metrics/index.ts";
+import { Metrics } from "../../../src/raft/util/metrics.ts";
 import { readBackup, writeBackup } from "../../../src/raft/storage/backup-file.ts";
 import { fileStorage } from "../../../src/raft/storage/file-storage.ts";
 import { encodeBlock } from "../../../src/raft/codec/blocks.ts";

@@ -9,7 +9,7 @@ import type { ConnectionOptions } from "node:tls";
 import { inspect } from "node:util";
 import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { Metrics } from "../../../src/store/metrics/index.ts";
+import { Metrics } from "../../../src/raft/util/metrics.ts";
 import { dial } from "../../../src/raft/transport/dial.ts";
 import { frameOf } from "../../../src/raft/transport/frame.ts";
 import { WIRE_VERSION } from "../../../src/raft/transport/messages.ts";

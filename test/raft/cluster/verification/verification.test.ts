@@ -8,7 +8,7 @@ import { checkOf } from "../../../../src/tools/dashboard/members.ts";
 import { jsonCommand } from "../../../../src/raft/definition/commands.ts";
 import { jsonState } from "../../../../src/raft/definition/json-state.ts";
 import type { ClientLink } from "../../../../src/raft/interfaces/transport.ts";
-import { Metrics } from "../../../../src/store/metrics/index.ts";
+import { Metrics } from "../../../../src/raft/util/metrics.ts";
 import { Cluster } from "../../../support/cluster.ts";
 import { Ledgers, resultsOf, type Ledger } from "../../node/support/ledger.ts";
 import { change, join } from "../../node/support/members.ts";

@@ -6,7 +6,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
 import { defineModule, table, type TableDefinition } from "../../../../src/index.ts";
-import { Metrics } from "../../../../src/store/metrics/index.ts";
+import { Metrics, storeCounters } from "../../../../src/store/metrics/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import { steerRelease } from "../../../../src/tools/admin/index.ts";
 
@@ -68,7 +68,7 @@ describe.for([
     ["a removed field", User.omit({ plan: true }), { mail: "b" }],
     ["a wider enum", User.extend({ plan: z.enum(["free", "pro"]) }), { mail: "b", plan: "pro" }],
   ] as const)("stops at the rows of %s, and counts them @slow", async ([, schema, bob]) => {
-    const [{ db, stored }, next, metrics] = [await open(), shopOf(table(schema)), new Metrics()];
+    const [{ db, stored }, next, metrics] = [await open(), shopOf(table(schema)), new Metrics(storeCounters)];
     onTestFinished(() => metrics.stop());
     await db.deploy([next], { members });
     await db.use(next).touch("ann");
