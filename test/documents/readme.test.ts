@@ -688,13 +688,12 @@ const exists = (name: string): boolean =>
   paths.some((path) => `/${path}`.endsWith(`/${name.replaceAll(/^\/|\/$/g, "")}`));
 
 test("all files and folders that the documents name exist @slow", () => {
-  // A document may leave out the beginning of a path. The changelog also names what is gone. A command creates the file after ">".
+  // A document may leave out the beginning of a path. A command creates the file after ">".
   const named = new RegExp(
     String.raw`(?<![\w./\]-]|\w >>? )(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
     "g",
   );
   const missing = documents
-    .filter((document) => document !== "CHANGELOG.md")
     .flatMap((document) =>
       [...textOf(document).matchAll(named)]
         .filter(
