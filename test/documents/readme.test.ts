@@ -693,15 +693,14 @@ test("all files and folders that the documents name exist @slow", () => {
     String.raw`(?<![\w./\]-]|\w >>? )(?:\.\./)*((?:${FOLDERS.join("|")})/[\w./-]*\w|[\w/-]+(?:\.test)?\.(?:ts|yaml)\b|(?<=\`)[a-z/-]+/(?=\`))`,
     "g",
   );
-  const missing = documents
-    .flatMap((document) =>
-      [...textOf(document).matchAll(named)]
-        .filter(
-          ([, name = ""]) =>
-            !exists(name) && !exists(`${name}.test.ts`) && !existsSync(join(root, name)),
-        )
-        .map(([name]) => `${document}: ${name}`),
-    );
+  const missing = documents.flatMap((document) =>
+    [...textOf(document).matchAll(named)]
+      .filter(
+        ([, name = ""]) =>
+          !exists(name) && !exists(`${name}.test.ts`) && !existsSync(join(root, name)),
+      )
+      .map(([name]) => `${document}: ${name}`),
+  );
   expect(missing).toEqual([]);
 });
 
