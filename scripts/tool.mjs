@@ -13,7 +13,7 @@ const TOOLS = {
     "kills and pauses the processes of applications",
     `node node_modules/vitest/vitest.mjs run --mode separate test/system/acceptance --exclude ${NOT_ACCEPTANCE}`,
   ],
-  coverage: ["prints how much of src the simulator runs", "node dist/sim/tools/coverage/main.js"],
+  coverage: ["lists the parts of src that no seed runs", "node dist/sim/tools/coverage/main.js"],
   deployments: ["replaces all instances again and again", `${ISOLATED}/main.mjs`],
   differential: [
     "applies one log on different members",

@@ -1,5 +1,5 @@
 /**
- * `npm run tool -- coverage`: runs a batch of seeds, and prints how much of `src` it has run. Exits with 1 if a property is violated, or if the
+ * `npm run tool -- coverage`: runs a batch of seeds, and prints which parts of `src` it has not run. Exits with 1 if a property is violated, or if the
  * usual batch has not called a function that `scope.ts` gives no reason for. Exits with 2 if an option is invalid.
  */
 
@@ -19,10 +19,9 @@ const SEEDS_WITH_DRILLS = 12;
 const USAGE = `usage: npm run tool -- coverage [--lines] [options of npm run sim]
 
 Runs the first ${SEEDS} mixed seeds and ${SEEDS_WITH_DRILLS} of the profile stopwatch, unless options choose other seeds.
-Prints the functions that they have not called, and for each folder of src how many of the lines
-that can be simulated have run.
+Prints the functions of src that they have not called.
 
-  --lines   also lists the lines that have not run
+  --lines   also lists the lines that have not run, and their share of each folder; takes half as long again
 `;
 
 interface ScriptCoverage {
@@ -48,19 +47,27 @@ function main(args: readonly string[]): number {
   if (!has("--runs") && !has("--schedule")) options.push(`--runs=${SEEDS}`);
   if (!has("--profile") && !has("--schedule")) options.push("--profile=mixed");
   compile(folder);
-  let status = simulate(folder, options);
+  const preload = pathToFileURL(join(folder, "dist/sim/tools/coverage/only-functions.js"));
+  const flags = has("--lines") ? [] : [`--import=${preload.href}`];
+  let status = simulate(folder, flags, options);
   if (isUsual && status === 0)
-    status = simulate(folder, [...options, "--profile=stopwatch", `--runs=${SEEDS_WITH_DRILLS}`]);
+    status = simulate(folder, flags, [
+      ...options,
+      "--profile=stopwatch",
+      `--runs=${SEEDS_WITH_DRILLS}`,
+    ]);
   if (status !== 0 && status !== 1) return status ?? 1;
   const files = filesIn(folder);
   const missed = [...files].flatMap(([path, { uncalled }]) => {
     const names = uncalled.filter((name) => mustBeCalled(path, name));
     return names.length === 0 ? [] : `src/${path} has not run: ${names.join(", ")}\n`;
   });
-  print(`\n${missed.join("")}${reportOf(files, args.includes("--lines"))}`);
+  print(`\n${missed.join("")}${has("--lines") ? reportOf(files) : ""}`);
   for (const [path, name] of isUsual ? LISTED : [])
     if (files.get(path)?.uncalled.includes(name) !== true)
       print(`scope.ts need not list ${name} of src/${path} any more.\n`);
+  if (missed.length === 0)
+    print("The seeds have called all functions that scope.ts does not list.\n");
   if (!isUsual || missed.length === 0) return status;
   print(
     "Let the simulator call these functions, delete them, or give a reason in sim/tools/coverage/scope.ts.\n",
@@ -69,8 +76,12 @@ function main(args: readonly string[]): number {
 }
 
 /** Runs a batch, and returns its exit code. Of two equal options, the last one counts. */
-function simulate(folder: string, options: readonly string[]): number | null {
-  const command = [join(folder, "dist/sim/main.js"), "--shrink=0", ...options];
+function simulate(
+  folder: string,
+  flags: readonly string[],
+  options: readonly string[],
+): number | null {
+  const command = [...flags, join(folder, "dist/sim/main.js"), "--shrink=0", ...options];
   const env = { ...process.env, NODE_V8_COVERAGE: join(folder, "v8") };
   return spawnSync(process.execPath, command, { env, stdio: "inherit" }).status;
 }
@@ -112,7 +123,7 @@ function filesIn(folder: string): ReadonlyMap<string, FileCoverage> {
   return files;
 }
 
-function reportOf(coverage: ReadonlyMap<string, FileCoverage>, listsLines: boolean): string {
+function reportOf(coverage: ReadonlyMap<string, FileCoverage>): string {
   const files = new Map([...coverage].map(([path, { lines }]) => [path, lines]));
   const simulated = [...files].filter(([path]) => canBeSimulated(path));
   const folders = new Map<string, Line[]>();
@@ -121,7 +132,7 @@ function reportOf(coverage: ReadonlyMap<string, FileCoverage>, listsLines: boole
     folders.set(name, [...(folders.get(name) ?? []), ...lines]);
   }
   const gaps = simulated
-    .filter(([, lines]) => listsLines && lines.some(({ hasRun }) => !hasRun))
+    .filter(([, lines]) => lines.some(({ hasRun }) => !hasRun))
     .map(([path, lines]) => `src/${path}: ${gapsIn(lines)}`);
   const all = [...folders.values()].flat();
   const others = [...files.values()].flat().length - all.length;
