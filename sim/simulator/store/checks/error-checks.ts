@@ -12,6 +12,8 @@ import { EXCUSES, type Excuses, type Happened } from "../../safety/excuses.ts";
 interface StartedCall {
   /** The method, such as `put` or `lock.acquire`. */
   readonly method: string;
+  /** The first argument. */
+  readonly key: unknown;
   readonly options: CallOptions & { readonly lease?: unknown };
 }
 
@@ -62,7 +64,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_NOT_READY: (failure) => isCertain(failure) && failure.isNearlyLate,
   RAFT_OTHER_RELEASE: (failure) =>
     isCertain(failure) &&
-    (/^the row .* the migration|^the step .* has read the table/.test(failure.error.message) ||
+    (/^the row .* the migration/.test(failure.error.message) ||
       (failure.isNearlyLate &&
         /^(use\.|table\.(put|compareAndSet)|transaction)/.test(failure.method)) ||
       // An increment waits for the migration of its row, which needs a leader with the active release.
@@ -83,7 +85,8 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_INVALID_COMMAND: (failure) =>
     isCertain(failure) &&
     (failure.error.issues !== undefined ||
-      failure.error.message.startsWith('cannot increment "depot/') ||
+      (failure.method === "increment" &&
+        failure.during(`refused increment ${String(failure.key)}`)) ||
       (/pause|resume/.test(failure.method) && isReplaced(failure))),
   RAFT_COMMAND_FAILED: (failure) => isCertain(failure) && failure.method.startsWith("use."),
   // A member measures the time of a query with its own clock.
@@ -104,7 +107,8 @@ export function checkErrors(
   world: Pick<WorkloadWorld<never>, "scheduler" | "ghost">,
 ): Client {
   const { settings, closing } = partsOf(client).calls;
-  return withChecks(client, "", {}, ({ method, options }) => {
+  return withChecks(client, "", {}, (call) => {
+    const { method, options } = call;
     const { excuses } = world.ghost();
     const [startedAt, startUs] = [settings.clock.now(), world.scheduler.nowUs];
     const during = excuses.watch();
@@ -128,7 +132,7 @@ export function checkErrors(
         hasWaited: tookMs + gainMs >= minWaitMs,
         isClosed: closing.aborted,
       };
-      const isAllowed = ALLOWED[error.code]?.({ method, options, error, ...situation }) === true;
+      const isAllowed = ALLOWED[error.code]?.({ ...call, error, ...situation }) === true;
       if (isAllowed && (error.outcome !== "unknown" || !READS.test(method))) throw error;
       const text = `${method} fails after ${Math.round(tookMs)} ms with ${error.code} (${error.outcome}), which nothing explains: ${error.message}`;
       world.ghost().report("explained-errors", text, undefined);
@@ -154,7 +158,11 @@ function withChecks<Target extends object>(
   for (const [name, { value }] of Object.entries(fields)) {
     if (typeof value !== "function" || name === "constructor") continue;
     Reflect.set(checked, name, (...given: unknown[]): unknown => {
-      const call = { method: prefix + name, options: given.findLast(isCallOptions) ?? shared };
+      const call = {
+        method: prefix + name,
+        key: given[0],
+        options: given.findLast(isCallOptions) ?? shared,
+      };
       const onError = begin(call);
       const onResult = (result: unknown): unknown => {
         if (ITERATIONS.test(call.method)) return withCheckedSteps(result as Steps, call, begin);

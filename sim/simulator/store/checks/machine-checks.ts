@@ -63,6 +63,8 @@ export class MachineChecks {
       if (next === undefined) return;
       const harm = guardLeases(model.store, next.entry, (at) => this.readings.at(at)?.hostile);
       this.#results[next.entry.index] = model.apply(next.entry, this.readings.at(next.entry.index));
+      for (const key of model.store.refusedIncrements.splice(0))
+        this.#ghost.excuses.record(`refused increment ${key}`);
       const harmed = harm();
       if (harmed !== undefined) this.#ghost.report("access-control", harmed, undefined);
       const problem = this.#limits.problemIn(model.store.jobs);

@@ -85,6 +85,8 @@ export class StoreModel {
   readonly givenUp = new Set<string>();
   /** The keys that were written, have expired or have got another lifetime. */
   readonly changed: string[] = [];
+  /** The keys whose value or sum was not a safe integer at an increment. */
+  readonly refusedIncrements: string[] = [];
   /** The wall time minus the cluster time. `NaN` if the clocks do not agree. */
   origin: number = NaN;
   /** Each release that has become active, in the order of the log. */
@@ -691,6 +693,7 @@ export class StoreModel {
     if (problem) return { status: "violation", problem, key, name, fields: [] };
     const former = this.ends.get(key);
     const { status, value } = outcomeOf(operation, before);
+    if (status !== "ok" && operation.type === "increment") this.refusedIncrements.push(key);
     if (status !== "ok") return { status, previous: before };
     if (operation.type === "get") return { status, previous: before, ...this.#restOf(key, time) };
     if (operation.type === "expire") {

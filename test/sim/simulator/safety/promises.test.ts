@@ -6,7 +6,7 @@ import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { problemIn } from "../../../../sim/simulator/schedule/schedule-file.ts";
 import type { PlannedOperation, Schedule } from "../../../../sim/simulator/schedule/schedule.ts";
 import { Operation } from "../../../../src/raft/client/operation.ts";
-import { RaftError } from "../../../../src/raft/errors.ts";
+import { RaftError, rejection } from "../../../../src/raft/errors.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { Table } from "../../../../src/store/client/table.ts";
 
@@ -48,10 +48,23 @@ test.each([
   ["a code that no client gets", new RaftError("RAFT_NOT_LEADER", "", { outcome: "rejected" })],
   ["a timeout before the time limit", new RaftError("RAFT_TIMEOUT", "", { outcome: "rejected" })],
   ["a full disk without a quota", new RaftError("RAFT_NO_SPACE", "", { outcome: "rejected" })],
+  [
+    "the error of a step outside of a workflow",
+    rejection("RAFT_OTHER_RELEASE", 'the step "a" has read the table depot/rows0'),
+  ],
 ])("%s violates explained-errors", async (_, error) => {
   vi.spyOn(Client.prototype, "put").mockRejectedValue(error);
 
   const { violation } = await runSchedule(calm({}));
+
+  expect(violation?.property).toBe("explained-errors");
+});
+
+test("the refusal of an increment that the model has not refused violates explained-errors", async () => {
+  const error = rejection("RAFT_INVALID_COMMAND", 'cannot increment "depot/rows0/a"');
+  vi.spyOn(Client.prototype, "increment").mockRejectedValue(error);
+
+  const { violation } = await runSchedule(calm({ type: "increment" }));
 
   expect(violation?.property).toBe("explained-errors");
 });

@@ -128,7 +128,7 @@ async function run(each: Visit, data: unknown, flow: Flow): Promise<unknown> {
         return { isNew: build.isNew, row: isRow(row) ? row : null };
       });
       held = found.row ?? held;
-      isMixed ||= found.isNew !== build.isNew;
+      isMixed ||= levelOf(table, found) !== levelOf(table, build);
     }
     if (kind === "write" && held !== undefined)
       await writeRow(own, flow, write, name, key, copied(table, build, { ...held, id }), isMixed);
@@ -154,7 +154,7 @@ async function readRow(each: Visit, way: (typeof READS)[number], key: string): P
 }
 
 function writeRow(
-  { store, rows, record }: Visit,
+  { store, rows, clock, record }: Visit,
   flow: Flow,
   way: (typeof WRITES)[number],
   name: string,
@@ -163,22 +163,32 @@ function writeRow(
   isMixed: boolean,
 ): Promise<unknown> {
   const options = { timeoutMs: 600 };
+  const checkRefusal = (error: unknown): void => {
+    if (!isMixed && isRaftError(error) && error.code === "RAFT_OTHER_RELEASE")
+      record(broken("fitting-code-runs", `may not write what it has read: ${error.message}`));
+  };
   const put = ({ tx }: { tx: TransactionWrites }): void => {
     try {
       tx.table(rows).put(key, row);
     } catch (error) {
-      if (!isMixed && isRaftError(error) && error.code === "RAFT_OTHER_RELEASE")
-        record(broken("fitting-code-runs", `may not write what it has read: ${error.message}`));
+      checkRefusal(error);
       throw error;
     }
   };
   if (way === "revert")
     return flow.step(name, ({ tx }) => tx.table(rows).delete(key), { revertWrites: put });
   return flow.step(name, async (step) => {
-    if (way === "tx") put(step);
-    else if (way === "put") await rows.put(key, row, options);
-    else if (way === "transaction") await store.transaction(async (tx) => put({ tx }), options);
-    else await rows.compareAndSet(key, { type: "absent" }, row, options);
+    const startedAt = clock.now();
+    try {
+      if (way === "tx") put(step);
+      else if (way === "put") await rows.put(key, row, options);
+      else if (way === "transaction") await store.transaction(async (tx) => put({ tx }), options);
+      else await rows.compareAndSet(key, { type: "absent" }, row, options);
+    } catch (error) {
+      // A later refusal comes from a member, whose table can have other migrations.
+      if (clock.now() === startedAt) checkRefusal(error);
+      throw error;
+    }
   });
 }
 
