@@ -239,9 +239,11 @@ function chooseCore(simulation: Simulation): readonly number[] {
   // Until the first entry is committed, maybe only one member knows that the cluster is bootstrapped.
   const isNew = safety.ghost.golden.lastIndex === 0;
   const size = isNew ? slots.length : rng.between(quorum, slots.length);
-  const core = rng.shuffled(slots).slice(0, size);
   const joined = sound.filter(({ slot }) => slot === fragile).map(({ slot }) => slot);
-  return [...core, ...joined].toSorted((a, b) => a - b);
+  const drawn = [...rng.shuffled(slots).slice(0, size), ...joined];
+  // The only whole copy must not stay down.
+  const core = [drawn, [...slots, ...joined]].find((each) => !needsRescue(simulation, each));
+  return (core ?? drawn).toSorted((a, b) => a - b);
 }
 
 /** Whether no member waits for a coordinator that has lost its disk. An operator would have to delete all disks. */
@@ -283,16 +285,26 @@ function checkWaiting({ processes, safety }: Simulation, waiting: readonly numbe
   }
 }
 
-/** Whether one of these nodes votes, has met no damage, and can catch up from the log of each other one. */
-function hasWholeCopy({ processes, safety }: Simulation, core: readonly number[]): boolean {
+/**
+ * Whether a node has met damage, and none of these nodes has a whole copy. Such a node votes, has met no damage, and can catch up from the log
+ * of each other one. It may be down, because it is about to start.
+ */
+function needsRescue(
+  { processes, safety, schedule }: Simulation,
+  core: readonly number[],
+): boolean {
   const { ghost, messages } = safety;
-  const compacted = Math.max(...processes.map(({ node }) => node?.state.log.compacted.index ?? 0));
-  const isWhole = ({ slot, node, disk, incarnation }: SimProcess): boolean =>
+  const index = Math.max(...processes.map(({ node }) => node?.state.log.compacted.index ?? 0));
+  const compacted = { index, term: ghost.golden.termAt(index) ?? 0 };
+  const isWhole = ({ slot, node, disk, incarnation, isDamaged }: SimProcess): boolean =>
     core.includes(slot) &&
-    incarnation?.hasReadRot === false &&
-    (node?.state.lastApplied ?? -1) >= compacted &&
+    incarnation?.hasReadRot !== true &&
+    (node === undefined
+      ? !isDamaged && slot !== schedule.stateOnDisk?.fragile && disk.durable.holds(compacted)
+      : node.state.lastApplied >= index) &&
     ghost.configuration?.voters.some(({ id }) => id === ghost.viewOn(disk.durable)?.id) === true;
-  return messages.rotten.size <= 1 || processes.some(isWhole);
+  const hasRot = processes.some(({ incarnation }) => incarnation?.hasReadRot === true);
+  return hasRot && messages.rotten.size > 1 && !processes.some(isWhole);
 }
 
 function heal(simulation: Simulation, core: readonly number[]): void {
@@ -306,9 +318,9 @@ function heal(simulation: Simulation, core: readonly number[]): void {
   clients.healAll();
   network.addresses.correctEndpoints();
   // If no copy is whole, only an operator can help. A restart with a healed disk stands for that.
-  const needsRescue = !hasWholeCopy(simulation, core);
+  const isRescued = needsRescue(simulation, core);
   for (const process of processes) {
-    const isRotten = needsRescue && process.incarnation?.hasReadRot === true;
+    const isRotten = isRescued && process.incarnation?.hasReadRot === true;
     if (isRotten && simulation.excuses.allow("damagedCopies")) simulation.crash(process.slot);
     process.healDisks();
     process.extraCostUs = 0;

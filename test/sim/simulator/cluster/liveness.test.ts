@@ -5,6 +5,8 @@ import { runApplication } from "../../../../sim/simulator/cluster/run.ts";
 import { expect, test } from "vitest";
 import type { StateMachine } from "../../../../src/raft/interfaces/state-machine.ts";
 import type { Application } from "../../../../sim/simulator/cluster/application.ts";
+import { runLiveness } from "../../../../sim/simulator/cluster/liveness.ts";
+import { Simulation } from "../../../../sim/simulator/cluster/simulation.ts";
 import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { kvApplication } from "../../../../sim/simulator/store/application.ts";
 import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
@@ -104,4 +106,23 @@ test("a leader that ignores schedules after a restart violates work-finishes", a
   expect((await runSchedule(schedule)).violation).toBeUndefined();
   const { violation } = await runApplication(forgetful, schedule);
   expect(violation?.property).toBe("work-finishes");
+});
+
+test.each([
+  ["counts", undefined, undefined],
+  ["does not count if it may have lost its state", 2, 2],
+])("a whole copy on a voter that is down %s", async (_, fragile, rescues) => {
+  const schedule = { ...SCHEDULE, stateOnDisk: { fragile } };
+  const simulation = new Simulation(kvApplication, schedule, {});
+
+  const { violation } = await simulation.run(() => {
+    for (const { name, incarnation } of simulation.processes.slice(0, 2)) {
+      Object.assign(incarnation ?? {}, { hasReadRot: true });
+      simulation.safety.messages.rotten.add(name);
+    }
+    simulation.crash(2);
+    return runLiveness(simulation);
+  });
+
+  expect([violation, simulation.excuses.used.damagedCopies]).toEqual([undefined, rescues]);
 });
