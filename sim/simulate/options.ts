@@ -204,7 +204,7 @@ export interface ScenarioCluster<Member = ScenarioMember, Code = never> {
   ): Promise<ScenarioCluster<WithCode<Member, Given>, Code>>;
   /** Restarts a member with an empty disk. It stays outside of the cluster until `readmit`. A majority must keep its disks. */
   loseDisk(member: Member): Promise<void>;
-  /** Replaces a member by its new disk, as an operator would, and waits until it votes again. */
+  /** Replaces a member by its new disk, as an operator would, and waits until it votes again. Rejects with `RAFT_CHANGE_PENDING` during another change. */
   readmit(member: Member): Promise<void>;
 }
 

@@ -242,8 +242,12 @@ export class ScriptedCluster implements ScenarioCluster<ScenarioMember, object> 
     if (votes()) throwIfInvalid([`${id} has not lost its disk`]);
     if (this.spares.includes(member)) throwIfInvalid([`${id} is a spare: use changeMembers`]);
     await this.leader();
-    operator.request({ add: [{ id, address }], remove: [id] });
-    await this.#wait(`the readmission of ${member.id}`, votes);
+    let refusal: RaftError | undefined;
+    operator.request({ add: [{ id, address }], remove: [id] }, [], (error) => (refusal = error));
+    await this.#wait(`the readmission of ${member.id}`, () => refusal !== undefined || votes());
+    if (refusal === undefined) return;
+    const text = `${id} cannot be readmitted during another change: await each readmit and changeMembers before the next`;
+    throw refusal.code === "RAFT_CHANGE_PENDING" ? rejection(refusal.code, text) : refusal;
   }
 
   /** Makes a call in the process of a member. */

@@ -1,7 +1,7 @@
 /** `scenario` runs a user's script on the simulator's cluster, with the applications and the checks of `simulate`. */
 
 import { membersOf, nextConfiguration } from "../../../src/raft/core/membership.ts";
-import { messageOf } from "../../../src/raft/errors.ts";
+import { messageOf, rejection } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type {
   AllCommands,
@@ -87,6 +87,8 @@ type Script = (cluster: never) => unknown;
 const COMMON = "members spares seed durationMs report snapshot tuning invariant";
 const SNAPSHOT = { everyEntries: 10, keepEntries: 2 };
 const AGREEMENT_WITHIN_US = 30_000_000;
+const ASK_THE_LEADER =
+  "a scenario has no db.changeMembers: call (await cluster.leader()).changeMembers({ add: cluster.spares, remove: [member] })";
 
 /**
  * Runs a script against a simulated cluster of your state machine. The script begins when the cluster has a leader, and only the script causes
@@ -350,6 +352,8 @@ function storeSubject(options: JobsOptions, schedule: Schedule): Subject {
           attemptTimeoutMs: 1000,
           retryBaseMs: 20,
         });
+        // The checks only know the changes that the simulator's operator has asked for.
+        store.changeMembers = () => Promise.reject(rejection("RAFT_UNSUPPORTED", ASK_THE_LEADER));
         Object.assign(owner, { db: recorded.watch(store, "db") });
       }
       const task = { name: "the script", job: undefined, process: "client", processNumber: 0 };

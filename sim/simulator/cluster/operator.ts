@@ -13,7 +13,7 @@ import {
   membersOf,
 } from "../../../src/raft/core/membership.ts";
 import type { Configuration, Member, NodeId } from "../../../src/raft/core/types.ts";
-import { isRaftError, messageOf } from "../../../src/raft/errors.ts";
+import { isRaftError, messageOf, type RaftError } from "../../../src/raft/errors.ts";
 import { idOf as memberId } from "../../../src/raft/cluster/peer-addresses.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
@@ -204,27 +204,29 @@ export class Operator {
     return { id, address };
   }
 
-  /** Asks the leader for a change. Afterwards, most of `removed` lose their disks. */
+  /** Asks the leader for a change. Afterwards, most of `removed` lose their disks. `onRefused` is called if the leader refuses it for good, and no attempt can have had an effect. */
   request(
     change: MemberChange,
     removed: readonly NodeId[] = [],
+    onRefused?: (error: RaftError) => void,
     attempts: number = ATTEMPTS,
   ): void {
     const slot = this.#world.leader();
     const node = this.#nodeAt(slot);
-    const again = (): void => {
+    const again = (next?: typeof onRefused): void => {
       if (attempts > 1)
-        this.#world.later(RETRY_US, () => this.request(change, removed, attempts - 1));
+        this.#world.later(RETRY_US, () => this.request(change, removed, next, attempts - 1));
     };
-    if (slot === undefined || node === undefined) return again();
+    if (slot === undefined || node === undefined) return again(onRefused);
     this.ask(slot, node, change).then(
       (answer) => {
         const left = answer.members.map(({ id, storeId }) => memberId(id, storeId));
         for (const id of removed) if (!left.includes(id)) this.#destroy(id);
       },
       (error: unknown) => {
-        if (!isRaftError(error) || error.outcome !== "rejected" || REPEATED.includes(error.code))
-          again();
+        if (!isRaftError(error) || error.outcome !== "rejected") again();
+        else if (REPEATED.includes(error.code)) again(onRefused);
+        else onRefused?.(error);
       },
     );
   }

@@ -338,3 +338,34 @@ test("the state of an invariant keeps its shared objects @slow", () => {
     async (cluster) => expect(await (await cluster.leader()).propose("add")).toBe(2),
   );
 });
+
+test("a readmit during another one is rejected at once, and succeeds after it @slow", () =>
+  scenario({ stateMachine: sum, members: 5 }, async (cluster) => {
+    const { one, other } = await rolesIn(cluster);
+    for (const member of [one, other]) await cluster.loseDisk(member);
+    await cluster.advance(1000);
+
+    const refused: (typeof one)[] = [];
+    const readmit = (member: typeof one) =>
+      cluster.readmit(member).catch((error: Error) => {
+        expect(error.message).toContain("await each readmit");
+        refused.push(member);
+      });
+    await Promise.all([one, other].map(readmit));
+
+    expect(refused).toHaveLength(1);
+    for (const member of refused) await cluster.readmit(member);
+  }));
+
+test("changeMembers of a client is rejected, and names the call that works @slow", () =>
+  scenario({}, async (cluster) => {
+    const { one } = await rolesIn(cluster);
+
+    for (const { db } of [cluster, one])
+      await expect(db.changeMembers({ remove: [one.id] })).rejects.toThrow(
+        "(await cluster.leader()).changeMembers(",
+      );
+    await (await cluster.leader()).changeMembers({ remove: [one] });
+
+    expect(cluster.spares).toEqual([one]);
+  }));
