@@ -1,8 +1,10 @@
 /** The profiles `definitions` and `mistakes`, and a bug that the first has found. */
 
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { generate } from "../../sim/simulator/profiles/generate.ts";
 import { runProfile } from "../../sim/simulator/profiles/run.ts";
+import { windowOf } from "../../sim/simulator/schedule/schedule-edits.ts";
+import { Replicas } from "../../sim/simulator/raft/replicas.ts";
 import { Machine } from "../../src/raft/definition/machine.ts";
 
 test("seeds with exceptions and a switch violate no property @slow", async () => {
@@ -30,6 +32,19 @@ test("seeds with changed code keep what was acknowledged, and the operator follo
 
   expect(steps.join()).toMatch(/starts n\d with the code/);
   expect(steps.join()).toMatch(/after its repair/);
+});
+
+test("a shorter run of mistakes with another seed begins with the same deployments @slow", async () => {
+  const deploy = vi.spyOn(Replicas.prototype, "deploy");
+  onTestFinished(() => deploy.mockRestore());
+  const drawn = { ...generate(1, { profile: "mistakes" }), operations: [], liveness: false };
+  await runProfile(drawn);
+  const all = deploy.mock.calls.splice(0);
+
+  await runProfile({ ...windowOf(drawn, 0, drawn.durationMs / 2), seed: 2 });
+
+  expect(deploy.mock.calls).toEqual(all.slice(0, Math.max(1, deploy.mock.calls.length)));
+  expect(deploy.mock.calls.length).toBeLessThan(all.length);
 });
 
 test("a second confirmation of the same exceptions has no effect", async () => {

@@ -25,7 +25,7 @@ import type { Ghost } from "../safety/ghost.ts";
 import type { Action } from "../schedule/action.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
 import { withSmallLimits, withTurns } from "../schedule/limits.ts";
-import { idOf, type Schedule } from "../schedule/schedule.ts";
+import { idOf, type Fault, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { slowDown } from "./definitions.ts";
 import { NAME, Replicas } from "./replicas.ts";
@@ -44,6 +44,9 @@ interface Deployment {
   readonly code: (typeof MISTAKES)[number] | "right";
 }
 
+/** The restart of a deployment carries its code, so that shrinking moves and removes both together. */
+type Step = Fault & Partial<Pick<Deployment, "code">>;
+
 /** Maximum time in milliseconds from an equal comparison to its snapshot. A snapshot takes up to 500 ms, and is followed by ten times that rest. */
 const SAVED_WITHIN_MS = 6500;
 const WATCH_MS = 500;
@@ -58,12 +61,13 @@ export function generateForMistakes(seed: number, options: GenerateOptions): Sch
   });
   // Each snapshot keeps what such code has done, except those after comparisons.
   const refuses = mistakeOf(drawn) === "refusing";
-  const timed = deploymentsOf(drawn).flatMap(({ atMs, slot, code }): [number, Action][] => {
+  type Timed = [atMs: number, action: Action, code?: Deployment["code"]];
+  const timed = drawDeployments(drawn).flatMap(({ atMs, slot, code }): Timed[] => {
     const type = refuses ? "crash" : rng.pick(["crash", "crash", "stop"] as const);
     const restart: Action = { type, target: slot, downMs: rng.pick([20, 20, 300]) };
     const leads = code !== "right" && rng.chance(700_000);
-    const transfer: [number, Action] = [atMs + 1000, { type: "transfer", to: slot }];
-    return leads ? [[atMs, restart], transfer] : [[atMs, restart]];
+    const transfer: Timed = [atMs + 1000, { type: "transfer", to: slot }];
+    return leads ? [[atMs, restart, code], transfer] : [[atMs, restart, code]];
   });
   for (let left = rng.below(6); left > 0; left -= 1) {
     const [target, forMs] = [rng.pick(["leader", rng.below(nodes)] as const), rng.between(1, 2000)];
@@ -79,10 +83,16 @@ export function generateForMistakes(seed: number, options: GenerateOptions): Sch
   return {
     ...(small.limits?.longHoldMs === undefined ? small : withTurns(small)),
     profile: "mistakes",
+    programSeed: seed,
     raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },
     snapshot: refuses || rng.chance(700_000) ? { keepEntries: 50 } : drawn.snapshot,
     verifyEveryMs: rng.pick([0, 700, 700, 86_400_000]),
-    faults: timed.map(([atMs, action], at) => ({ id: at + 1, when: { type: "at", atMs }, action })),
+    faults: timed.map(([atMs, action, code], at): Step => ({
+      id: at + 1,
+      when: { type: "at", atMs },
+      action,
+      ...(code && { code }),
+    })),
   };
 }
 
@@ -119,7 +129,7 @@ export class MistakesApplication implements Application<DirectCall> {
     const { schedule, scheduler, nodeAt } = world;
     const after = (ms: number, run: () => void) =>
       scheduler.after(1000 * ms, KIND.fault, undefined, run);
-    for (const { atMs, slot, code } of deploymentsOf(schedule))
+    for (const { atMs, slot, code } of deploymentsIn(schedule))
       after(atMs, () => this.#replicas.deploy(slot, code));
     // This also checks that no snapshot waits for its turn longer than it may.
     const { longHoldMs, turnWaitMs = 0 } = schedule.limits ?? {};
@@ -165,7 +175,9 @@ export class MistakesApplication implements Application<DirectCall> {
 
   #definitionOf({ schedule, slot }: MemberPlace): AnyDefinition {
     const [code, mistake] = [this.#replicas.codeOf(slot), mistakeOf(schedule)];
-    const every = new Rng(schedule.seed, "affected payments").pick([1, 3, 7]);
+    const every = new Rng(schedule.programSeed ?? schedule.seed, "affected payments").pick([
+      1, 3, 7,
+    ]);
     const pay: AnyRun = (state, input, { index }) => {
       const id = input as number;
       const isAffected = isPlanned(id) && id % every === 0;
@@ -233,12 +245,25 @@ export class MistakesApplication implements Application<DirectCall> {
   }
 }
 
-function mistakeOf({ seed }: Schedule): (typeof MISTAKES)[number] {
-  return new Rng(seed, "mistake").pick(MISTAKES);
+function mistakeOf({ seed, programSeed = seed }: Schedule): (typeof MISTAKES)[number] {
+  return new Rng(programSeed, "mistake").pick(MISTAKES);
+}
+
+/** Leaves out failing code whose rollback a shrunk schedule lacks, because even a correct cluster would not pass the liveness phase with it. */
+function deploymentsIn({ faults, liveness }: Schedule): readonly Deployment[] {
+  const all = faults.flatMap(({ when, action, code }: Step) =>
+    code !== undefined && when.type === "at" && "target" in action
+      ? { atMs: when.atMs, slot: Number(action.target), code }
+      : [],
+  );
+  const mayStay = ({ code }: Deployment) => !liveness || code === "right" || code === "higher fee";
+  return all.filter(({ slot }, at) =>
+    all.slice(at).some((one) => one.slot === slot && mayStay(one)),
+  );
 }
 
 /** In each half of the run, one, some or all nodes get the changed code, and lose it again. A team that raises the fee may keep it. */
-function deploymentsOf(schedule: Schedule): readonly Deployment[] {
+function drawDeployments(schedule: Schedule): readonly Deployment[] {
   const { seed, nodes, durationMs } = schedule;
   const [rng, code] = [new Rng(seed, "deployments"), mistakeOf(schedule)];
   const timeIn = (half: number, from: number, to: number): number =>
