@@ -48,12 +48,15 @@ class Talk {
   }
 }
 
+/** Lifetime in milliseconds of the key that the publisher of a durable channel writes. */
+export const PUBLISHER_TTL_MS = 10_000;
+
 export const channels: Feature = {
   type: "channel",
   plan: withTalks,
   program: talk,
   ending: { type: "channel", call: "end all talks", program: async () => says("all have ended") },
-  maxTtlMs: 10_000,
+  maxTtlMs: PUBLISHER_TTL_MS,
 };
 
 /** Replaces the first reads by processes that talk until the end, in a quarter of the seeds. The key chooses the channel. */

@@ -13,6 +13,7 @@ import { Swarm } from "../../../util/swarm.ts";
 import { broken, ignoreFault, inModel, LEASE_TTL_MS, says } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
 import { isComplete, listingOf, valuesIn } from "../../model/naive-indexes.ts";
+import { PUBLISHER_TTL_MS } from "../channels.ts";
 import type { Feature } from "../feature.ts";
 import { attempt, claims, rowFor, visitsOf, written, type Visit } from "./visits.ts";
 import { carry, enqueue, work } from "./flows.ts";
@@ -46,6 +47,7 @@ export const tables: Feature = {
   program: visit,
   checks: [TableChecks],
   ending: { type: "table", call: "complete all indexes", program: complete },
+  maxTtlMs: PUBLISHER_TTL_MS,
 };
 
 /** Adds a process with the old code and one with the new code, restarts with other builds, and a deployment. Each eighth seed gets them. */
