@@ -26,6 +26,14 @@ export interface Part {
   /** The moment in each turn at which the node calls `onTurn`. */
   readonly moment?: Moment;
   onTurn?(): void;
+  /** Called when another member has introduced itself. */
+  onPeer?(peer: PeerIdentity): void;
+  /** Called between two calls of `apply`, when the part may capture the state. */
+  onIdle?(): void;
+  /** Called before the state is replaced by a snapshot or a repair. Work on a captured state must end. */
+  onReplacing?(): void;
+  /** Called after the state was replaced. */
+  onReplaced?(): void;
   /** Explains why the member may serve no clients now. */
   readonly waitingFor?: string | undefined;
   /** Ends all work, and rejects waiting calls with `error`. */
@@ -55,7 +63,7 @@ export interface Host extends Pick<AnnouncingMember, "read"> {
     readonly incoming: { readonly takesSpace: boolean; abandon(): boolean };
     force(): void;
   };
-  readonly damage: { onFound(where: string): void };
+  readonly damage: Part & { onFound(where: string): void };
   /** Queues an input for the core's next turn. It is never refused. */
   report(input: Input): void;
   /** Queues a request to change the members, or to cancel a change. `onAnswer` gets the answer of the core in the next turn. */

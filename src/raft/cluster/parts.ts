@@ -1,8 +1,8 @@
-/** Creates the parts of a node, and passes messages, turns and the stop on to them. */
+/** Creates the parts of a node, and passes messages, turns and events on to them. */
 
 import type { Message } from "../core/message.ts";
 import type { RaftError } from "../errors.ts";
-import type { PeerMessage } from "../interfaces/transport.ts";
+import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { Announcements } from "./announcements.ts";
 import { Discovery } from "./discovery/discovery.ts";
 import { Space } from "./disk-space.ts";
@@ -35,7 +35,7 @@ export class Parts {
 
   constructor(settings: PartSettings, node: Host, { bootstrap, metadata }: Stored) {
     const { discover, raft, transport } = settings;
-    const { members, snapshots, state } = node;
+    const { damage, members, snapshots, state } = node;
     this.#id = raft.id;
     this.clocks = new WallClocks(settings, node);
     this.bootstrapper = new Bootstrapper(settings, node, bootstrap);
@@ -57,6 +57,7 @@ export class Parts {
       discovery ?? {},
       space,
       snapshots,
+      damage,
       verifier,
     ];
     this.#waiting = this.#all.filter((part) => "waitingFor" in part);
@@ -87,6 +88,14 @@ export class Parts {
 
   onTurn(moment: Moment): void {
     for (const part of this.#all) if (part.moment === moment) part.onTurn?.();
+  }
+
+  onPeer(peer: PeerIdentity): void {
+    for (const part of this.#all) part.onPeer?.(peer);
+  }
+
+  notify(event: "onIdle" | "onReplacing" | "onReplaced"): void {
+    for (const part of this.#all) part[event]?.();
   }
 
   stop(error: RaftError): void {

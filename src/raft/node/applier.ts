@@ -37,8 +37,6 @@ export type ApplyResult<Result> =
 interface ApplierHost extends Pick<Host, "track" | "wantTurn"> {
   readonly snapshots: Snapshots;
   readonly parts: Parts;
-  /** Called after the state was replaced by a snapshot or by another member's state. */
-  onReplaced(): void;
   readonly damage: { readonly halt: string | undefined };
   readonly haltOn: (error: unknown) => void;
 }
@@ -287,7 +285,7 @@ export class Applier<Result> {
     this.progress = undefined;
     if (failure !== undefined) throw storageError(failure);
     this.#index = index;
-    this.#node.onReplaced();
+    this.#node.parts.notify("onReplaced");
   }
 
   async #flush(): Promise<void> {

@@ -35,7 +35,7 @@ interface RepairHost extends Pick<Host, "state" | "report" | "wantTurn"> {
   readonly damage: Damage;
   readonly availability: { readonly repairError: RaftError | undefined };
   readonly haltOn: (error: unknown) => void;
-  onRestoring(): void;
+  onReplacing(): void;
 }
 
 /** Number of election timeouts between two requests of an overruled member for its leader's state. */
@@ -207,8 +207,7 @@ class Repair {
           ),
           kept,
         );
-      snapshots.onReplacing();
-      this.#node.onRestoring();
+      this.#node.onReplacing();
       await applier.replace(received);
     } catch (error) {
       // The restore has met damage that was not known before.

@@ -110,7 +110,7 @@ export class Supervisor<Result> {
     return this.#hasHeld || this.isInDoubt;
   }
 
-  onRestoring(): void {
+  onReplacing(): void {
     this.#withheld = [];
   }
 

@@ -14,6 +14,7 @@ import type { RaftError } from "../../errors.ts";
 import type { MetadataChange } from "../../interfaces/state-machine.ts";
 import type {
   ChecksumRequest,
+  PeerIdentity,
   VerdictMessage,
   VerificationMessage,
 } from "../../interfaces/transport.ts";
@@ -121,9 +122,10 @@ export class Verifier implements Part {
     ];
   }
 
-  /** Captures the state if a check waits for this log index. Call it whenever the state machine is idle. */
-  onIdle(index: LogIndex): void {
+  /** Captures the state if a check waits for its log index. */
+  onIdle(): void {
     const reading = this.#reading;
+    const { index } = this.#node.applier;
     if (reading === undefined || index < (reading.awaitedIndex ?? Infinity)) return;
     if (index > reading.request.index) reading.giveUp(MISSED);
     const work =
@@ -144,14 +146,18 @@ export class Verifier implements Part {
       this.#reading?.giveUp("the leader has stopped asking");
   }
 
-  /** Abandons the checksum of a state that was already captured. Call it before the state is replaced. */
-  onRestoring(): void {
+  onPeer({ nodeId }: PeerIdentity): void {
+    this.checks.onPeer(nodeId);
+  }
+
+  /** Abandons the checksum of a state that was already captured. */
+  onReplacing(): void {
     if (this.awaitedIndex !== undefined) return;
     this.#reading?.giveUp("its state was replaced");
     this.#reading = undefined;
   }
 
-  /** Records that the last result no longer applies to this member's state. Call it after the state was replaced. */
+  /** Records that the last result no longer applies to this member's state. */
   onReplaced(): void {
     this.#attended = undefined;
     if (this.last !== undefined) this.#adopt(this.last, false);

@@ -66,6 +66,10 @@ export class Snapshots implements Part {
     return "due";
   }
 
+  onIdle(): void {
+    this.outgoing.onIdle();
+  }
+
   /** Abandons the snapshot in progress and all outgoing transfers, because the state is about to be replaced. */
   onReplacing(): void {
     this.taker.onRestoring();
@@ -77,12 +81,6 @@ export class Snapshots implements Part {
     this.stored.onRepairEnded();
     // Otherwise, a restart would bring back the former state from its snapshot.
     this.force();
-  }
-
-  /** Called when the state machine starts to restore the snapshot `id`. */
-  onRestoring(id: string): void {
-    this.stored.pinned.restoring = id;
-    this.onReplacing();
   }
 
   onRestored(index: LogIndex, time: number): void {
