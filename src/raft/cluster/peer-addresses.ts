@@ -57,6 +57,8 @@ export class Members {
   readonly #announced = new Map<NodeId, Announcement>();
   /** The introductions that this member has recorded. */
   readonly #introductions = new WeakSet<PeerIdentity>();
+  /** The members whose connection has ended. */
+  readonly #gone = new Set<NodeId>();
   readonly #electionTimeoutMs: number;
   /** The configurations whose members take part in decisions: the last committed one, and all later ones. */
   #current: Configurations = [];
@@ -116,6 +118,7 @@ export class Members {
   announce(peer: PeerIdentity, configuration: Configuration): boolean {
     const { nodeId, address, formatVersion } = peer;
     const known = this.#announced.get(nodeId);
+    this.onHeard(nodeId);
     // A transport repeats the introduction of each open connection, but the peer may have moved since.
     if (known !== undefined && this.#introductions.has(peer)) return false;
     this.#introductions.add(peer);
@@ -142,6 +145,30 @@ export class Members {
   /** Returns what a member has last said about itself, if anything. */
   introductionOf(id: NodeId): PeerIdentity | undefined {
     return this.#announced.get(id)?.peer;
+  }
+
+  /** Returns whether `id` is this member, or a member that has introduced itself. */
+  isKnown(id: NodeId): boolean {
+    return id === this.#self.id || this.#announced.has(id);
+  }
+
+  /** Returns whether `id` is this member, or a member that may still be connected to it. */
+  isPresent(id: NodeId): boolean {
+    return this.isKnown(id) && !this.isGone(id);
+  }
+
+  isGone(id: NodeId): boolean {
+    return this.#gone.has(id);
+  }
+
+  onHeard(id: NodeId): void {
+    this.#gone.delete(id);
+  }
+
+  /** Records that the connection of a member has ended. */
+  onGone(id: NodeId, configuration: Configuration): void {
+    const members = membersOf(configuration);
+    for (const each of this.#gone.add(id)) if (!has(members, each)) this.#gone.delete(each);
   }
 
   /**

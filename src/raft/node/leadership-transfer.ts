@@ -5,6 +5,7 @@
 
 import { nameOf } from "../core/bootstrap.ts";
 import { has, membersOf } from "../core/membership.ts";
+import { hasQuorum } from "../core/quorum.ts";
 import { configurationOf } from "../core/state.ts";
 import { successorOf } from "../core/transfer.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
@@ -15,7 +16,6 @@ import type { Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import { Scope, withUnknownOutcome } from "../util/scope.ts";
 import type { Supervised } from "../interfaces/extension.ts";
-import { isMajority } from "../cluster/verification/verdict.ts";
 
 /** Election timeouts for which a member that stops waits for its comparison, and for its snapshot to begin. */
 const STOP_TIMEOUTS = { comparison: 4, snapshot: 60 };
@@ -107,10 +107,11 @@ export class LeadershipTransfer {
    * together need it for their comparison. `limit` ends all but the hand-over. Never rejects.
    */
   async retire(machine: Supervised, limit: Scope): Promise<void> {
-    const { raft } = this.#driver;
-    const { checks } = this.#driver.parts.verifier;
-    const lacksMajority = () => !isMajority(configurationOf(raft.state), checks.present);
-    const isDeserted = () => checks.present.length <= 1;
+    const { members, raft } = this.#driver;
+    const lacksMajority = () =>
+      !hasQuorum(configurationOf(raft.state), (id) => members.isPresent(id));
+    const isDeserted = () =>
+      membersOf(configurationOf(raft.state)).filter(({ id }) => members.isPresent(id)).length <= 1;
     const handOver = async (): Promise<void> => {
       if (this.hasSuccessor) await this.#attempt(() => this.leave(), isDeserted);
     };

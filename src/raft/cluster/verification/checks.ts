@@ -5,8 +5,9 @@
  * to capture its state. If a member gets the request too late, the leader begins again.
  */
 
-import { has, membersOf } from "../../core/membership.ts";
-import { configurationOf, type RaftState } from "../../core/state.ts";
+import { membersOf } from "../../core/membership.ts";
+import { hasQuorum } from "../../core/quorum.ts";
+import { configurationOf } from "../../core/state.ts";
 import type { NodeId } from "../../core/types.ts";
 import { rejection, type RaftError } from "../../errors.ts";
 import type {
@@ -17,8 +18,8 @@ import type {
 } from "../../interfaces/transport.ts";
 import type { MemberVerdict, Verification } from "../../interfaces/verification.ts";
 import { MISSED } from "./checksum.ts";
-import { isMajority, verdictFor, verdictOf, withoutKeys, type Finding } from "./verdict.ts";
-import type { PartSettings } from "../part.ts";
+import { verdictFor, verdictOf, withoutKeys, type Finding } from "./verdict.ts";
+import type { Host, PartSettings } from "../part.ts";
 
 /**
  * Durations in election timeouts: how long a member may be silent, how long it may make no progress, and how often the result is resent.
@@ -46,12 +47,9 @@ const SMALL_PAUSE_MS = 10_000;
 export const ABSENT = "it does not respond";
 
 /** The rest of the node, as far as the leader needs it. */
-export interface CheckHost {
-  readonly state: Readonly<RaftState>;
+export interface CheckHost extends Pick<Host, "state" | "members"> {
   /** Returns the result of the last check that this member knows of. */
   readonly last: () => Verification | undefined;
-  /** Returns whether a member has ever introduced itself. */
-  readonly isKnown: (id: NodeId) => boolean;
   /** Sends a message to any member, including this member itself. */
   readonly send: (message: ChecksumRequest | VerdictMessage) => void;
 }
@@ -79,8 +77,6 @@ interface Check {
 export class Checks {
   /** The cost of the last check. Each result carries it, so a new leader knows it. */
   cost: CheckCost | undefined;
-  /** The members whose connection has ended. */
-  readonly #gone = new Set<NodeId>();
   #endedAt: number;
   readonly #settings: PartSettings;
   readonly #host: CheckHost;
@@ -107,12 +103,6 @@ export class Checks {
     return (storage.snapshotBytes?.(this.#host.state.snapshot.id) ?? 0) <= CHEAP.snapshotBytes;
   }
 
-  /** This member, and the members that may still be connected to it. */
-  get present(): NodeId[] {
-    const ids = membersOf(configurationOf(this.#host.state)).map(({ id }) => id);
-    return ids.filter((id) => this.#host.isKnown(id) && !this.#gone.has(id));
-  }
-
   /** Resolves with the result of the next check. This member must lead. */
   verify(): Promise<Verification> {
     return new Promise((resolve, reject) => void this.#nextCallers.push({ resolve, reject }));
@@ -133,7 +123,7 @@ export class Checks {
   onReport({ from, term, number, progress, checksum, problem, cost }: ChecksumReport): void {
     const now = this.#settings.clock.now();
     const check = this.#check;
-    this.#gone.delete(from);
+    this.#host.members.onHeard(from);
     // The last result does not cover the state of the member.
     if (number === 0 && (progress === 0 || this.isCheap)) this.#isWanted ||= check === undefined;
     if (number === 0 && check !== undefined) check.isAwaited = this.isCheap;
@@ -150,14 +140,8 @@ export class Checks {
   }
 
   /** Schedules the last result to be sent again. Call it when a member connects, because it may have lost the result in a restart. */
-  onPeer(id: NodeId): void {
+  onPeer(): void {
     this.#sentAt = -Infinity;
-    this.#gone.delete(id);
-  }
-
-  onPeerGone(id: NodeId): void {
-    const members = membersOf(configurationOf(this.#host.state));
-    for (const each of this.#gone.add(id)) if (!has(members, each)) this.#gone.delete(each);
   }
 
   /** Ends the check in progress, and rejects all callers. */
@@ -202,7 +186,7 @@ export class Checks {
   }
 
   #begin(now: number, restarts: number): void {
-    const { state, isKnown } = this.#host;
+    const { state, members } = this.#host;
     this.#number += 1;
     const isAwaited = this.#check?.isAwaited ?? (this.#isWanted && this.isCheap);
     this.#isWanted = false;
@@ -219,7 +203,7 @@ export class Checks {
       majorityAt: undefined,
     };
     for (const { id } of membersOf(configurationOf(state))) {
-      if (!isKnown(id)) check.findings.set(id, ABSENT);
+      if (!members.isKnown(id)) check.findings.set(id, ABSENT);
       else check.working.set(id, { heardAt: now, progress: 0, progressAt: now });
     }
     this.#check = check;
@@ -243,10 +227,8 @@ export class Checks {
     if (this.isCheap)
       for (const id of check.working.keys()) if (this.#isDown(id)) settle(check, id, ABSENT);
     if (now >= check.askedAt + this.#timeOf(1)) {
-      const done = [...check.findings].flatMap(([id, found]) =>
-        typeof found === "string" ? [] : id,
-      );
-      if (isMajority(configuration, done)) check.majorityAt ??= now;
+      const isDone = (id: NodeId): boolean => typeof check.findings.get(id) === "object";
+      if (hasQuorum(configuration, isDone)) check.majorityAt ??= now;
       const stuckMs = this.#timeOf(this.isCheap ? SILENT_TIMEOUTS : STUCK_TIMEOUTS);
       const allowedMs = Math.max(
         stuckMs,
@@ -302,7 +284,7 @@ export class Checks {
     );
     const reportedAt = this.#check?.working.get(id)?.heardAt;
     const hasReported = reportedAt !== this.#check?.startedAt;
-    return this.#gone.has(id) || (!hasReported && now > heardAt + this.#timeOf(1));
+    return this.#host.members.isGone(id) || (!hasReported && now > heardAt + this.#timeOf(1));
   }
 
   /** Sends the result to all members. It is called repeatedly, for members that have missed the message or were restarted. */
@@ -311,7 +293,7 @@ export class Checks {
     if (verification === undefined) return;
     const from = this.#settings.raft.id;
     for (const { id: to } of membersOf(configurationOf(this.#host.state)))
-      if (this.#host.isKnown(to))
+      if (this.#host.members.isKnown(to))
         this.#host.send({
           type: "Verdict",
           from,

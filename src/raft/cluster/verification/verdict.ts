@@ -2,7 +2,8 @@
 
 import { nameOf } from "../../core/bootstrap.ts";
 import { membersOf } from "../../core/membership.ts";
-import type { Configuration, Member, NodeId } from "../../core/types.ts";
+import { hasQuorum } from "../../core/quorum.ts";
+import type { Configuration, NodeId } from "../../core/types.ts";
 import type { Checksum, MemberVerdict, Verification } from "../../interfaces/verification.ts";
 import { differencesOf, totalOf } from "./checksum.ts";
 
@@ -27,11 +28,10 @@ export function verdictOf(
     groups.set(name, [...(groups.get(name) ?? []), id]);
   }
   const intact = [...groups].flatMap(([name, group]) => (checksums.has(name) ? [] : [group]));
-  const majority = intact.find((group) => isMajority(configuration, group));
-  const unchecked = ids.filter((id) => !checksums.has(id));
+  const majority = intact.find((group) => hasQuorum(configuration, (id) => group.includes(id)));
   // If a majority is only missing because members are absent, a quarantine goes on.
-  const isOpen = [[], ...intact].some((group) =>
-    isMajority(configuration, [...group, ...unchecked]),
+  const isOpen = [[] as NodeId[], ...intact].some((group) =>
+    hasQuorum(configuration, (id) => group.includes(id) || !checksums.has(id)),
   );
   const [largest = []] = intact.toSorted((left, right) => right.length - left.length);
   const reference = checksums.get((majority ?? largest)[0] ?? "");
@@ -69,16 +69,6 @@ export function verdictFor(
   return verification?.members.find(
     (each) => each.id === nameOf(id) && each.storeId === storeIdOf(id),
   );
-}
-
-/** Returns whether `ids` are a majority of the voters. During a membership change, they must also be a majority of the old voters. */
-export function isMajority(
-  { voters, votersOutgoing }: Configuration,
-  ids: readonly NodeId[],
-): boolean {
-  const hasMost = (all: readonly Member[]): boolean =>
-    2 * all.filter(({ id }) => ids.includes(id)).length > all.length;
-  return hasMost(voters) && (votersOutgoing.length === 0 || hasMost(votersOutgoing));
 }
 
 /** Returns the result of a check without the keys that differ. Keys must not appear in a status or a bug report. */

@@ -14,7 +14,6 @@ import type { RaftError } from "../../errors.ts";
 import type { MetadataChange } from "../../interfaces/state-machine.ts";
 import type {
   ChecksumRequest,
-  PeerIdentity,
   VerdictMessage,
   VerificationMessage,
 } from "../../interfaces/transport.ts";
@@ -60,8 +59,8 @@ export class Verifier implements Part {
     this.#node = node;
     this.checks = new Checks(settings, {
       state: node.state,
+      members: node.members,
       last: () => this.last,
-      isKnown: (id) => id === settings.raft.id || node.members.introductionOf(id) !== undefined,
       send: (message) => this.#send(message),
     });
     if (metadata === undefined) return;
@@ -146,8 +145,8 @@ export class Verifier implements Part {
       this.#reading?.giveUp("the leader has stopped asking");
   }
 
-  onPeer({ nodeId }: PeerIdentity): void {
-    this.checks.onPeer(nodeId);
+  onPeer(): void {
+    this.checks.onPeer();
   }
 
   /** Abandons the checksum of a state that was already captured. */
