@@ -70,11 +70,14 @@ export class Availability {
     );
   }
 
-  /** Whether no leader should hand over to this member: its state is lost or damaged, is being repaired, or has differed in the last check. */
+  /** Whether the state of this member is damaged, or has differed from that of the majority in the last check. */
+  get isWrong(): boolean {
+    return this.#node.parts.verifier.differs || this.#node.damage.isFound;
+  }
+
+  /** Whether no leader should hand over to this member, because its state is wrong or lost, or it is suspended. */
   get isIneligible(): boolean {
-    const { snapshots, parts, damage } = this.#node;
-    const isWrong = parts.verifier.differs || damage.isFound;
-    return isWrong || (this.suspension ?? snapshots.waitingFor) !== undefined;
+    return this.isWrong || (this.suspension ?? this.#node.snapshots.waitingFor) !== undefined;
   }
 
   /** The error for calls while this member may not serve. Clients then try another member. */

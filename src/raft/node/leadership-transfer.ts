@@ -178,9 +178,8 @@ export class LeadershipTransfer {
     await this.#catchUp(signal);
     if (this.#settings.extension.supervised === undefined) return;
     const { parts, availability } = this.#driver;
-    const { verifier } = parts;
-    const isCompared = (this.#isComparedSinceStart ??= verifier.comparison());
-    const agrees = () => isCompared() && !verifier.differs && availability.error === undefined;
+    const isCompared = (this.#isComparedSinceStart ??= parts.verifier.comparison());
+    const agrees = () => isCompared() && !availability.isWrong && availability.error === undefined;
     await this.#waiters.until(signal, () => agrees() || undefined);
   }
 

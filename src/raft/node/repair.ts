@@ -33,7 +33,7 @@ interface RepairHost extends Pick<Host, "state" | "report" | "wantTurn"> {
   readonly snapshots: Snapshots;
   readonly parts: Parts;
   readonly damage: Damage;
-  readonly availability: { readonly repairError: RaftError | undefined };
+  readonly availability: { readonly repairError: RaftError | undefined; readonly isWrong: boolean };
   readonly haltOn: (error: unknown) => void;
   onReplacing(): void;
 }
@@ -88,7 +88,7 @@ export class Repairs {
     if (this.current !== undefined || state.leader === undefined) return;
     if (state.now < this.#askLeaderAt || supervised?.wantsRepair !== true) return;
     // A member that has differed before may be the only one with an acknowledged command.
-    if (parts.verifier.differs) return;
+    if (this.#node.availability.isWrong) return;
     this.#askLeaderAt = state.now + ASK_LEADER_EVERY * state.options.electionTimeoutMs;
     this.#settings.logger.error(`its state is wrong, because ${supervised.doubt}`);
     // The leader may get into doubt itself. This member must then apply the log again, to take part in the decision.

@@ -16,8 +16,8 @@ export interface SnapshotHost extends Host {
   readonly haltOn: (error: unknown) => void;
   /** Whether neither `apply`, a repair nor the flush of a capture is using the state machine, and damage has not halted it. */
   readonly isMachineIdle: boolean;
-  /** Whether the state of this member is wrong, or is being repaired. Such a state is sent to other members only at an operator's request. */
-  readonly isStateWithheld: boolean;
+  /** A suspended member sends its state to other members only at an operator's request. */
+  readonly availability: { readonly suspension: string | undefined; readonly isWrong: boolean };
   /** Queues a peer's message for the core's next turn, unless the inbox is full. */
   deliver(message: Message): void;
   /** Records that a part of a long message has arrived. It needs no turn: only the response to the next heartbeat depends on it. */

@@ -200,9 +200,9 @@ export class Outgoing {
     this.#transfers.set(peer, transfer);
     former?.sender?.end(false);
     // A member whose state is lost or wrong has nothing to send.
-    const sendsStored =
-      request !== undefined && this.#isUnsendable && !this.#node.parts.verifier.differs;
-    const isWithheld = this.#node.isStateWithheld && !isChosen && !sendsStored;
+    const { isWrong, suspension } = this.#node.availability;
+    const sendsStored = request !== undefined && this.#isUnsendable && !isWrong;
+    const isWithheld = suspension !== undefined && !isChosen && !sendsStored;
     if (!isPostponed && (this.#source.waitingFor !== undefined || isWithheld)) this.#end(transfer);
   }
 
