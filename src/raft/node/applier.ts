@@ -288,11 +288,14 @@ export class Applier<Result> {
     this.#node.parts.notify("onReplaced");
   }
 
+  /** Asks a durable state to save itself and the metadata of the node. No other flush may be running. */
+  flushAt(index: LogIndex): Promise<unknown> | undefined {
+    return this.#settings.stateMachine.durable?.flush(index, [this.#node.parts.verifier.metadata]);
+  }
+
   async #flush(): Promise<void> {
-    const { parts, snapshots } = this.#node;
-    // Only one flush runs at a time.
-    await snapshots.taker.flushing;
-    await this.#settings.stateMachine.durable?.flush(this.#index, [parts.verifier.metadata]);
+    await this.#node.snapshots.taker.flushing;
+    await this.flushAt(this.#index);
     this.#isReceived = false;
   }
 }

@@ -8,14 +8,13 @@ import { storageError } from "./failures.ts";
 import { refuseForeignState } from "../cluster/bootstrap.ts";
 import { idOf } from "../cluster/peer-addresses.ts";
 import type { Settings } from "./options.ts";
-import { VERIFIER_KEY } from "../cluster/verification/verifier.ts";
 
 /** The data that a member has found at its start. */
 export interface OpenedMember extends OpenedStorage {
   /** Log index of the state that a durable state machine has found, or 0. */
   readonly stateIndex: LogIndex;
-  /** The verifier's metadata in that state, if any. */
-  readonly metadata: Uint8Array | undefined;
+  /** The metadata that was saved with that state, by key. */
+  readonly metadata: ReadonlyMap<string, Uint8Array>;
 }
 
 type Data = Pick<Settings, "storage" | "stateMachine">;
@@ -36,7 +35,7 @@ export async function openData({
     .open({ clusterId, name, stateMachine: stateMachineName, newStoreId })
     .catch((error: unknown) => Promise.reject(storageError(error)));
   const { durable } = stateMachine;
-  if (durable === undefined) return { ...opened, stateIndex: 0, metadata: undefined };
+  if (durable === undefined) return { ...opened, stateIndex: 0, metadata: new Map() };
   let stateIndex: LogIndex | undefined;
   try {
     stateIndex = await durable.open(opened.storeId);
@@ -53,12 +52,12 @@ export async function openData({
   }
 }
 
-async function metadataIn(durable: DurableState): Promise<Uint8Array | undefined> {
+async function metadataIn(durable: DurableState): Promise<OpenedMember["metadata"]> {
   try {
-    return new Map(await durable.readMetadata()).get(VERIFIER_KEY);
+    return new Map(await durable.readMetadata());
   } catch (error) {
     if (durable.damage?.() === undefined) throw error;
-    return undefined;
+    return new Map();
   }
 }
 

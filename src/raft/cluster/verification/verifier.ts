@@ -27,7 +27,7 @@ import type { Handlers, Host, Part, PartSettings } from "../part.ts";
 
 /** Format of the metadata entry in which a durable state saves the last result. So a restart neither ends a quarantine nor delays the next check. */
 const metadataRule = namedFields({ verification: verificationRule, isOwn: trueOrFalse });
-export const VERIFIER_KEY = "verification";
+const VERIFIER_KEY = "verification";
 
 export class Verifier implements Part {
   readonly moment = "after sending";
@@ -53,8 +53,8 @@ export class Verifier implements Part {
   /** The last check in which the present state of this member took part. */
   #attended: Verification | undefined;
 
-  /** `metadata` is the entry that the member has found at its start. */
-  constructor(settings: PartSettings, node: Host, metadata: Uint8Array | undefined) {
+  /** `saved` is the metadata that the member has found at its start. */
+  constructor(settings: PartSettings, node: Host, saved: ReadonlyMap<string, Uint8Array>) {
     this.#settings = settings;
     this.#node = node;
     this.checks = new Checks(settings, {
@@ -63,6 +63,7 @@ export class Verifier implements Part {
       last: () => this.last,
       send: (message) => this.#send(message),
     });
+    const metadata = saved.get(VERIFIER_KEY);
     if (metadata === undefined) return;
     const { verification, isOwn } = unpackChecked(
       metadataRule,

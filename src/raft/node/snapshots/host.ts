@@ -1,12 +1,13 @@
 /** The node, as its snapshots see it. */
 
 import type { Message } from "../../core/message.ts";
-import type { NodeId } from "../../core/types.ts";
+import type { LogIndex, NodeId } from "../../core/types.ts";
 import type { Host } from "../../cluster/part.ts";
 import type { Parts } from "../../cluster/parts.ts";
 
 export interface SnapshotHost extends Host {
   readonly parts: Parts;
+  readonly applier: Host["applier"] & { flushAt(index: LogIndex): Promise<unknown> | undefined };
   readonly damage: Host["damage"] & {
     readonly isFound: boolean;
     readonly mayHandOver: boolean;

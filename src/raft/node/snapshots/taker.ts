@@ -319,7 +319,7 @@ export class SnapshotTaker {
     this.#lackedRoom = false;
     this.isForced = false;
     const { stateMachine, storage, clock } = this.#settings;
-    const { space, verifier } = this.#node.parts;
+    const { space } = this.#node.parts;
     const id = snapshotId(index, this.#settings);
     const startedAt = clock.now();
     const taking = { isWanted: true };
@@ -327,7 +327,7 @@ export class SnapshotTaker {
     try {
       if (stateMachine.durable !== undefined) {
         this.#flushShare = this.#randomShare();
-        await (this.flushing = stateMachine.durable.flush(index, [verifier.metadata]));
+        await (this.flushing = this.#node.applier.flushAt(index));
         return taking.isWanted ? { type: "snapshotTaken", id, index, time, compactTo } : undefined;
       }
       let chunk = 0;
