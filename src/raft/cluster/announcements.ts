@@ -23,8 +23,6 @@ export class Announcements implements Part {
     Announcement: (message) => this.#onMessage(message),
     AnnouncementResponse: (message) => this.#onMessage(message),
   };
-  /** Set when a text arrives from another member. A `Supervised` state machine then decides in the next turn, which resets it. */
-  hasNews = false;
   /** The last advice of the state machine while this member led. */
   advice: VoteAdvice = { needed: [], held: [] };
   readonly #settings: PartSettings;
@@ -68,9 +66,9 @@ export class Announcements implements Part {
 
   #onMessage(message: Announcement): void {
     this.#receive(message);
-    this.hasNews = true;
-    const isAwaited = message.type !== "Announcement" || this.#settings.extension.supervised;
-    if (isAwaited) this.#node.wantTurn();
+    const { supervisor } = this.#node;
+    supervisor?.decideSoon();
+    if (message.type !== "Announcement" || supervisor !== undefined) this.#node.wantTurn();
   }
 
   #receive({ type, from, text }: Announcement): void {

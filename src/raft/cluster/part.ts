@@ -64,6 +64,7 @@ export interface Host extends Pick<AnnouncingMember, "read"> {
     force(): void;
   };
   readonly damage: Part & { onFound(where: string): void };
+  readonly supervisor: { decideSoon(): void } | undefined;
   /** Queues an input for the core's next turn. It is never refused. */
   report(input: Input): void;
   /** Queues a request to change the members, or to cancel a change. `onAnswer` gets the answer of the core in the next turn. */

@@ -7,7 +7,21 @@ import type { AnyDriver } from "./driver.ts";
 import { applyError } from "./failures.ts";
 import type { Settings } from "./options.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
+import type { Leadership } from "../core/state.ts";
 import type { ExtendedCluster } from "../interfaces/extension.ts";
+
+/** Describes the cluster for the state machine of its leader. */
+export function ledCluster(
+  { raft: { state }, members, parts }: Pick<AnyDriver, "raft" | "members" | "parts">,
+  leadership: Leadership,
+): ExtendedCluster {
+  return {
+    term: state.currentTerm,
+    time: clusterTimeNow(state, leadership),
+    formatVersion: members.formatVersionOfAll(state),
+    members: parts.announcements.membersOf(leadership),
+  };
+}
 
 export class LeaderTaskCaller {
   readonly #settings: Settings;
@@ -34,7 +48,7 @@ export class LeaderTaskCaller {
 
   /** Calls `whileLeading` if it is due. A leader has at least one turn per heartbeat interval, so a call is at most one interval late. */
   onTurn(): void {
-    const { raft, members, parts } = this.#driver;
+    const { raft, parts } = this.#driver;
     const { leadership, lastApplied, now, currentTerm: term } = raft.state;
     const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
     const isDue =
@@ -46,12 +60,9 @@ export class LeaderTaskCaller {
     this.#calledInTerm = term;
     this.#wantsCallSoon = false;
     const command = this.#call({
-      term,
-      time: clusterTimeNow(raft.state, leadership),
-      formatVersion: members.formatVersionOfAll(raft.state),
+      ...ledCluster(this.#driver, leadership),
       wallTime: parts.clocks.agreedTime(),
       logger: this.#settings.logger,
-      members: parts.announcements.membersOf(leadership),
       callSoon: () => void (this.#wantsCallSoon = true),
       wake: () => {
         this.#calledAt = -Infinity;

@@ -1,6 +1,5 @@
 /** Appends the decisions of a `Supervised` state machine ahead of the waiting commands, and hides its state while that is in doubt. */
 
-import { clusterTimeNow } from "../core/cluster-time.ts";
 import { has } from "../core/membership.ts";
 import type { Raft } from "../core/raft.ts";
 import { configurationOf } from "../core/state.ts";
@@ -8,6 +7,7 @@ import type { Entry } from "../core/types.ts";
 import type { Supervised } from "../interfaces/extension.ts";
 import type { Members } from "../cluster/peer-addresses.ts";
 import { keepLog } from "./backup-log.ts";
+import { ledCluster } from "./leader-task.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Settings } from "./options.ts";
 import type { Proposals } from "./proposals.ts";
@@ -76,23 +76,25 @@ export class Supervisor<Result> {
     return leadership !== undefined && term === currentTerm && index > lastApplied;
   }
 
+  /** Makes the next decision due, because another member has sent news. */
+  decideSoon(): void {
+    this.#decideAt = -Infinity;
+  }
+
   /** Appends a decision if one is due. Returns whether the queued commands must wait for a later turn. */
   lead(now: number, mayDecide: boolean): boolean {
-    const { raft, members, parts } = this.#node;
+    const { raft } = this.#node;
     const { leadership, lastApplied, currentTerm: term } = raft.state;
     if (leadership === undefined) return (this.#hasHeld = false);
     // A leader that is being removed could not stay to be the witness of an exception.
     const isLeaving = !has(configurationOf(raft.state).voters, this.#settings.raft.id);
     this.#hasHeld = this.#machine.holdsCommands(term) || this.#isDeciding || isLeaving;
-    const isDue = this.#hasHeld || parts.announcements.hasNews || now >= this.#decideAt;
+    const isDue = this.#hasHeld || now >= this.#decideAt;
     if (!mayDecide || !isDue || this.#isDeciding || lastApplied < leadership.firstIndex)
       return this.#hasHeld;
-    parts.announcements.hasNews = false;
     this.#decideAt = now + raft.state.options.heartbeatIntervalMs;
-    const time = clusterTimeNow(raft.state, leadership);
-    const cluster = { term, time, formatVersion: members.formatVersionOfAll(raft.state) };
-    const led = parts.announcements.membersOf(leadership);
-    const decision = led && this.#machine.decide(cluster, led);
+    const cluster = ledCluster(this.#node, leadership);
+    const decision = cluster.members && this.#machine.decide(cluster, cluster.members);
     if (decision === undefined) return this.#hasHeld;
     const command = this.#settings.extension.encodeCommand?.(decision, true) ?? decision;
     raft.step(now, { type: "propose", commands: [command] });
