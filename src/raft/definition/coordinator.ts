@@ -181,13 +181,11 @@ export class Coordinator implements Supervised, Announcer {
     return header.leader.term !== term || header.leader.id !== this.#host.id || cause !== undefined;
   }
 
-  get holdsLong(): boolean {
-    return atLimit("longHoldMs", this.#machine.state.expectedHoldMs > this.#host.bounds.longHoldMs);
-  }
-
-  askForTurn(isWaiting: boolean): boolean {
-    this.#isWaiting = isWaiting;
-    return this.#notice.turn === this.#host.id && this.#notice.from === this.#host.leader();
+  waitsForTurn(isDue: boolean): boolean {
+    const { bounds, state } = this.#machine;
+    this.#isWaiting = isDue && atLimit("longHoldMs", state.expectedHoldMs > bounds.longHoldMs);
+    const hasTurn = this.#notice.turn === this.#host.id && this.#notice.from === this.#host.leader();
+    return this.#isWaiting && !hasTurn;
   }
 
   /** A member whose start completes a deployment is ready after the switch. So its first calls do not meet the old version. */
@@ -309,7 +307,7 @@ export class Coordinator implements Supervised, Announcer {
    * the followers go first, and then this leader hands over and asks its successor. A turn is only advice: `SnapshotTaker` bounds the wait.
    */
   #nextTurn(all: Reporter[], members: LedMembers, { term, time }: LedCluster): NodeId | undefined {
-    const { id, bounds, logger } = this.#host;
+    const { id, logger } = this.#host;
     const quiet = this.#quiet?.term === term ? this.#quiet : { term, since: time };
     this.#quiet = undefined;
     for (const member of all) this.#recordHandOver(member);
@@ -327,7 +325,7 @@ export class Coordinator implements Supervised, Announcer {
       all.some(({ formatVersion = 0 }) => formatVersion > this.#machine.version);
     if (isOpen || !others.some(({ canLead }) => canLead)) return id;
     this.#quiet = quiet;
-    const restsUntil = (this.#handedOverAt ?? -Infinity) + bounds.handOverRestMs;
+    const restsUntil = (this.#handedOverAt ?? -Infinity) + this.#machine.bounds.handOverRestMs;
     if (time < quiet.since + QUIET_MS || atLimit("handOverRestMs", time < restsUntil))
       return undefined;
     // The member with the newest snapshot is the last one to need another.

@@ -100,7 +100,7 @@ export class Machine {
   /** Gets each version that becomes active, or arrives in a snapshot. */
   onVersion: ((outline: Outline) => void) | undefined;
   watermark: Watermark | undefined;
-  readonly #bounds: Bounds;
+  readonly bounds: Bounds;
   readonly #changes = new Notifier();
   /** The exceptions so far. The header gets them at the end of an entry. */
   #exceptions = NO_EXCEPTIONS;
@@ -111,7 +111,7 @@ export class Machine {
 
   /** Takes a definition that satisfies `definitionRules`. Throws `RAFT_INVALID_OPTION`. */
   constructor(definition: AnyDefinition, bounds: Bounds = BOUNDS) {
-    this.#bounds = bounds;
+    this.bounds = bounds;
     this.versions = new Map([...versionsOf(definition)].map(([at, each]) => [at, versionOf(each)]));
     this.newest = definition.version ?? 1;
     this.state = new HeldState(copyOf("initial", definition.initial));
@@ -251,7 +251,7 @@ export class Machine {
   *#applyBatch(text: string, entry: AppliedCommand): Generator<void, string> {
     const [sender = "", ...lines] = text.split(MARK.parsed);
     const results: string[] = [];
-    let room = this.#bounds.batchResultsLength;
+    let room = this.bounds.batchResultsLength;
     for (const line of lines) {
       if (results.length > 0) this.header.indexOffset += 1;
       // The caller of an empty line has given up.

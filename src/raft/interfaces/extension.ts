@@ -195,10 +195,11 @@ export interface Supervised {
   readonly snapshotThrough: LogIndex;
   /** A snapshot should not replace the log up to this index early, because other code may still have to apply it. */
   readonly unsureThrough: LogIndex;
-  /** Whether a snapshot is expected to hold commands for long. */
-  readonly holdsLong: boolean;
-  /** Tells the leader whether this member waits for its turn to take a long snapshot. Returns whether it has the turn. */
-  askForTurn(isWaiting: boolean): boolean;
+  /**
+   * Returns whether a due snapshot should wait, because it would block commands for long and this member does not have its turn yet. The
+   * state machine then asks the leader for a turn, until a call with `isDue` false.
+   */
+  waitsForTurn(isDue: boolean): boolean;
   /** Returns a command that the leader appends ahead of all waiting ones. The next call comes after it was applied. */
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;
   /** Runs if the node's option of this name returns nothing. */
@@ -209,7 +210,6 @@ export interface Supervised {
 export interface MachineHost {
   readonly id: NodeId;
   readonly load?: MachineLoad;
-  readonly bounds: Readonly<Record<"longHoldMs" | "handOverRestMs", number>>;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly scratch: ScratchFile | undefined;

@@ -41,12 +41,11 @@ export class Supervisor<Result> {
     this.#settings = settings;
     this.#machine = machine;
     this.#node = node;
-    const { load, bounds, clock, logger, storage } = settings;
+    const { load, clock, logger, storage } = settings;
     const { state } = node.raft;
     machine.start({
       id: settings.raft.id,
       load,
-      bounds,
       clock,
       logger,
       scratch: storage.openScratch?.(),

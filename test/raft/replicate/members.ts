@@ -42,7 +42,7 @@ export async function membersWith<State>(
 
   async function start(n: number, definition: object): Promise<Member<State>> {
     const [id, logger, options] = [`n${n}`, new Lines(), cluster.clientOptions(`c${n}`)];
-    const stateMachine = stateMachineOf(definition as AnyDefinition);
+    const stateMachine = stateMachineOf(definition as AnyDefinition, shared.bounds);
     prepare?.(stateMachine, n);
     const joining = {
       members: undefined,

@@ -199,16 +199,11 @@ export class SnapshotTaker {
   /** Whether a snapshot is due, and need not wait for other members. This method alone bounds the wait, whatever the leader does. */
   #hasTurn(isDue: boolean): boolean {
     const { extension, bounds, raft } = this.#settings;
-    const { supervised } = extension;
-    if (supervised === undefined) return isDue;
-    const isWaiting = isDue && supervised.holdsLong;
-    const hasTurn = supervised.askForTurn(isWaiting);
-    if (!isWaiting) return isDue;
+    if (extension.supervised?.waitsForTurn(isDue) !== true) return isDue;
     const [{ now, leader }, { logBytes }] = [this.#node.state, this];
     const waiting = (this.#waiting ??= { since: now, logBytes, ledAt: now });
     if (leader !== undefined) waiting.ledAt = now;
     return (
-      hasTurn ||
       now >= waiting.ledAt + LEADERLESS_TIMEOUTS * raft.electionTimeoutMs ||
       atLimit("turnWaitMs", now >= waiting.since + bounds.turnWaitMs) ||
       atLimit("turnWaitBytes", logBytes >= waiting.logBytes + bounds.turnWaitBytes)

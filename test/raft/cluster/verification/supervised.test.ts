@@ -24,15 +24,13 @@ async function start(codes: readonly Code[], options: JournalOptions = {}) {
       start: () => undefined,
       onTurn: () => undefined,
       holdsCommands: () => false,
-      askForTurn: () => false,
+      waitsForTurn: () => false,
       decide: () => undefined,
       whileLeading: () => undefined,
     };
     states.set(id, state);
     const fixed = {
-      isWrong: false,
       wantsRepair: false,
-      holdsLong: false,
       needsOperator: false,
       wayOut: "",
       snapshotThrough: 0,
