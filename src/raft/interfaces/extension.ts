@@ -109,12 +109,8 @@ export interface ExtendedCluster extends LedCluster {
   /** The time in milliseconds since 1970 on which a majority of the members agrees. `undefined` without a majority or a `stamper`. */
   readonly wallTime?: number | undefined;
   readonly members?: LedMembers | undefined;
-  /** Asks for the next call as soon as the command of this call has been applied. */
+  /** Asks for an early next call: after the command of this call was applied, or at once if this call has returned already. */
   readonly callSoon?: () => void;
-  /** Asks for the next call at once, because a command has become ready. */
-  readonly wake?: () => void;
-  /** Makes a local read, with which a later call can be prepared. */
-  readonly read?: (query: never) => Promise<unknown>;
 }
 
 /** Lets a state machine tell the leader about the code of its member, outside of the log. Texts can be lost, repeated or late. */

@@ -59,17 +59,18 @@ export class LeaderTaskCaller {
     this.#calledAt = now;
     this.#calledInTerm = term;
     this.#wantsCallSoon = false;
+    let hasReturned = false;
     const command = this.#call({
       ...ledCluster(this.#driver, leadership),
       wallTime: parts.clocks.agreedTime(),
       logger: this.#settings.logger,
-      callSoon: () => void (this.#wantsCallSoon = true),
-      wake: () => {
+      callSoon: () => {
+        if (!hasReturned) return void (this.#wantsCallSoon = true);
         this.#calledAt = -Infinity;
         this.#driver.report({ type: "tick" });
       },
-      read: (query) => this.#driver.read(query, "local"),
     });
+    hasReturned = true;
     const payload = command && this.#prepared(command);
     if (payload === undefined) return;
     this.#isWaiting = true;

@@ -73,7 +73,7 @@ export class MigrationSteps {
     }
     // Only a pass that advances skips the wait for a heartbeat, so that a repeated step cannot spin.
     const start = this.#prepared[0]?.start;
-    if (start !== undefined && start > (this.#lastStart ?? start)) cluster.wake?.();
+    if (start !== undefined && start > (this.#lastStart ?? start)) cluster.callSoon?.();
     this.#lastStart = start;
   }
 
@@ -82,8 +82,12 @@ export class MigrationSteps {
     if (pass.next === undefined && pass.failedRows === 0) return false;
     if (pass.next !== undefined || pass.term !== cluster.term) return true;
     const at = this.#releases.passes.indexOf(pass);
-    const { migrations } = await read<AnswerOfMigrations>(cluster, { type: "migrations" });
+    const { migrations } = await this.#read<AnswerOfMigrations>({ type: "migrations" });
     return migrations[at]?.failures.length === 0;
+  }
+
+  async #read<Answer>(query: StoreQuery): Promise<Answer> {
+    return (await this.#runner.rollout.own.member?.read(query, "local")) as Answer;
   }
 
   async #prepare(table: ModuleTable, pass: Pass, cluster: ExtendedCluster): Promise<void> {
@@ -98,8 +102,8 @@ export class MigrationSteps {
     } as const;
     const kept = new Set(this.#indexes.all.filter((each) => each.prefix === prefix));
     const label = labelOf(pass);
-    const page = await this.#migrate(table, await read(cluster, range), kept, label, cluster);
-    const entries = await this.#takeWanted(prefix, page.next, cluster);
+    const page = await this.#migrate(table, await this.#read(range), kept, label, cluster);
+    const entries = await this.#takeWanted(prefix, page.next);
     const wanted = await this.#migrate(table, { entries, more: false }, kept, label, cluster);
     const step = {
       ...page,
@@ -114,7 +118,6 @@ export class MigrationSteps {
   async #takeWanted(
     prefix: string,
     next: string | undefined,
-    cluster: ExtendedCluster,
   ): Promise<KeyEntry[]> {
     const [{ wanted }, entries] = [this.#releases, [] as KeyEntry[]];
     let bytes = 0;
@@ -122,7 +125,7 @@ export class MigrationSteps {
       if (bytes >= this.#runner.bounds.indexBytes) break;
       wanted.delete(key);
       if (next === undefined || key < next) continue;
-      const { found } = await read<GetAnswer>(cluster, { type: "get", key });
+      const { found } = await this.#read<GetAnswer>({ type: "get", key });
       if (found !== undefined) entries.push({ key, ...found });
       bytes += lengthOf(found?.value ?? "");
     }
@@ -173,10 +176,6 @@ export class MigrationSteps {
     }
     return { rows, next: more ? `${entries.at(-1)?.key}\0` : undefined };
   }
-}
-
-async function read<Answer>(cluster: ExtendedCluster, query: StoreQuery): Promise<Answer> {
-  return (await cluster.read?.(query as never)) as Answer;
 }
 
 function logEnd(pass: Pass, { logger }: ExtendedCluster): void {

@@ -62,6 +62,8 @@ export class OwnRelease implements Announcer {
   isReady: boolean;
   /** The reasons why this member is held. */
   findings: readonly string[] = [];
+  /** Set when a member with modules becomes ready. */
+  member: AnnouncingMember | undefined;
   readonly modules: readonly Module[];
   readonly keptIndexes: KeptIndexes;
   readonly #clock: Clock;
@@ -70,8 +72,6 @@ export class OwnRelease implements Announcer {
   /** When the next check may begin. */
   #checkAt = -Infinity;
   #lastCheck: Check | undefined;
-  /** Set when this member becomes ready. */
-  #member: AnnouncingMember | undefined;
   #loggedAt: number | undefined;
   readonly #warnings = new Set<string>();
   #round = 0;
@@ -114,7 +114,7 @@ export class OwnRelease implements Announcer {
       this.#asked?.resolve(verdict.readings?.rows ?? []);
       this.#asked = undefined;
     }
-    if (this.isReady) this.#member = member;
+    if (this.isReady) this.member = member;
     if (this.isReady) this.#announce(member.logger);
     else if (this.waitingFor !== former)
       member.logger.error(`is not ready, because ${this.waitingFor}`);
@@ -126,8 +126,8 @@ export class OwnRelease implements Announcer {
 
   /** A ready member gets no more answers that would start a check. It stays ready, and keeps its report. */
   #repeatDryRun(): void {
-    if (this.#member && this.#clock.now() >= this.#checkAt)
-      void this.#check(this.#member, [], true);
+    if (this.member && this.#clock.now() >= this.#checkAt)
+      void this.#check(this.member, [], true);
   }
 
   /** Resolves when a leader answers, or lets this member pass. The member is not ready until then. */
