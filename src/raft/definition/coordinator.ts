@@ -129,6 +129,10 @@ export class Coordinator implements Supervised, Announcer {
     return this.#machine.state.unserializable;
   }
 
+  get snapshotObstacle(): string | undefined {
+    return this.doubt ?? this.unserializable;
+  }
+
   get doubt(): string | undefined {
     return this.#machine.cause?.problem;
   }

@@ -91,7 +91,7 @@ export class HeldState {
   value: object;
   /** Without it, nothing is sliced or logged. */
   host: MachineHost | undefined;
-  /** See `Supervised.unserializable`. */
+  /** Names a value that a snapshot would change, while the state has one. `snapshot` then throws `Unserializable`. */
   unserializable: string | undefined;
   /** Time in milliseconds for which the next snapshot is expected to hold commands. */
   expectedHoldMs = 0;

@@ -172,8 +172,8 @@ export interface LedMembers {
 export interface Supervised {
   /** Log index of the last entry that may have changed the state. */
   readonly changedAt: LogIndex;
-  /** Names a value that a snapshot would change, while the state has one. `snapshot` then throws `Unserializable`. */
-  readonly unserializable: string | undefined;
+  /** Says why the state cannot be saved: it is in `doubt`, or a snapshot would change one of its values. */
+  readonly snapshotObstacle: string | undefined;
   /** Called once, before all other methods of the state machine. */
   start(host: MachineHost): void;
   onTurn(now: number): void;

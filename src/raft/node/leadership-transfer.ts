@@ -162,8 +162,7 @@ export class LeadershipTransfer {
       raft.state.now + STOP_TIMEOUTS.snapshot * this.#settings.raft.electionTimeoutMs;
     return await this.#waiters.until(limit.signal, () => {
       const obstacle =
-        machine.doubt ??
-        machine.unserializable ??
+        machine.snapshotObstacle ??
         (parts.verifier.isDisputed ? "the members differ" : availability.suspension);
       if (obstacle !== undefined) return obstacle;
       const step = this.#driver.snapshots.saveLast(changedAt);

@@ -226,9 +226,8 @@ class Repair {
     const { storage, stateMachine, stateMachineName, clock } = this.#settings;
     const { applier, snapshots, state } = this.#node;
     if (storage.keepAside === undefined || !this.keepsBackup) return undefined;
-    const { doubt, unserializable } = this.#settings.extension.supervised ?? {};
     // Only the log has the commands that such a state lacks.
-    if ((doubt ?? unserializable) !== undefined) return await keepLog(this.#settings, state);
+    if (this.#settings.extension.supervised?.snapshotObstacle !== undefined) return await keepLog(this.#settings, state);
     // The cluster would refuse new data if the backup took more.
     let room = storage.diskUsage?.roomBytes ?? Infinity;
     const isStopped = (): boolean => this.#isStopped;

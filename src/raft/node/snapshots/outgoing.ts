@@ -133,8 +133,7 @@ export class Outgoing {
    * log after it with its own code.
    */
   get #isUnsendable(): boolean {
-    const { doubt, unserializable } = this.#settings.extension.supervised ?? {};
-    return (doubt ?? unserializable) !== undefined;
+    return this.#settings.extension.supervised?.snapshotObstacle !== undefined;
   }
 
   onChunkResponse(message: SnapshotChunkResponse): void {

@@ -72,7 +72,7 @@ export class Snapshots implements Part {
 
   /** Abandons the snapshot in progress and all outgoing transfers, because the state is about to be replaced. */
   onReplacing(): void {
-    this.taker.onRestoring();
+    this.taker.onReplacing();
     // Their captured states end now.
     this.outgoing.endAll();
   }

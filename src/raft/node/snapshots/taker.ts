@@ -140,7 +140,7 @@ export class SnapshotTaker {
    * Abandons the current snapshot, because a snapshot of the leader replaces the state. Errors of `snapshot` are
    * ignored then.
    */
-  onRestoring(): void {
+  onReplacing(): void {
     if (this.#taking !== undefined) this.#taking.isWanted = false;
   }
 
@@ -171,7 +171,7 @@ export class SnapshotTaker {
   /** Abandons the current snapshot, if there is one. */
   stop(): void {
     this.#stopped = true;
-    this.onRestoring();
+    this.onReplacing();
   }
 
   /** Counts applied entries. */
@@ -262,8 +262,7 @@ export class SnapshotTaker {
     // Each turn asks, also those that only answer reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    const { doubt, unserializable } = this.#settings.extension.supervised ?? {};
-    return (doubt ?? unserializable) === undefined;
+    return this.#settings.extension.supervised?.snapshotObstacle === undefined;
   }
 
   /** Whether a snapshot is due that waits for no other member: it is forced, the disk is short, or the state machine asks for it. */

@@ -16,10 +16,10 @@ async function start(codes: readonly Code[], options: JournalOptions = {}) {
   const costs = { heldMs: 0, laterMs: 0, snapshotMs: 0, padding: 0, readings: 0 };
   const states = new Map<
     string,
-    { balance: number; unserializable: string | undefined; doubt: string | undefined }
+    { balance: number; snapshotObstacle: string | undefined; doubt: string | undefined }
   >();
   const boot = async (id: string, code: Code) => {
-    const state = { balance: 0, changedAt: 0, unserializable: undefined, doubt: undefined };
+    const state = { balance: 0, changedAt: 0, snapshotObstacle: undefined, doubt: undefined };
     const hooks = {
       start: () => undefined,
       onTurn: () => undefined,
@@ -287,9 +287,10 @@ describe("the snapshot at a stop @slow", () => {
   test.each([
     ["doubt", []],
     ["unserializable", ["n1", "n3"]],
-  ])("with %s on n2, the members that save are %j", async (field, ids) => {
+  ])("with %s on n2, the members that save are %j", async (problem, ids) => {
     const { cluster, states, stopAll, saved } = await start(THREE);
-    Object.assign(states.get("n2") ?? {}, { [field]: "some reason" });
+    const doubt = problem === "doubt" ? "some reason" : undefined;
+    Object.assign(states.get("n2") ?? {}, { doubt, snapshotObstacle: "some reason" });
 
     expect(await stopAll()).toBeLessThan(150);
 
