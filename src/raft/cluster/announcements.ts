@@ -23,7 +23,7 @@ export class Announcements implements Part {
     Announcement: (message) => this.#onMessage(message),
     AnnouncementResponse: (message) => this.#onMessage(message),
   };
-  /** The last advice of the state machine while this member led. */
+  /** The last advice on votes that the state machine gave while this member was the leader. */
   advice: VoteAdvice = { needed: [], held: [] };
   readonly #settings: PartSettings;
   readonly #node: Host;
@@ -85,7 +85,7 @@ export class Announcements implements Part {
     const { now, options } = this.#state;
     if (extension.announcer === undefined) return undefined;
     const configuration = configurationOf(this.#state);
-    // Silence counts until the previous call. After a pause of this leader, all members would otherwise seem silent.
+    // Measures silence only up to the previous call. Otherwise all members would seem silent after a pause of this process.
     const listedAt = this.#listedAt;
     this.#listedAt = now;
     const all = membersOf(configuration).map(({ id }): LedMember => {

@@ -41,7 +41,7 @@ export class Bootstrapper implements Part {
   #bootstrap: Bootstrap;
   /** When the state of each member is forgotten, by name. */
   readonly #forgetAt = new Map<string, number>();
-  /** Until this time, the members of an existing cluster may not have called yet. */
+  /** Until this time, the members of an existing cluster may still connect, so this member does not bootstrap. */
   #listensUntil = 0;
   /**
    * `opened`: the node has not taken its first turn. `running`: the protocol goes on. `recording`: a record is being written.
@@ -63,7 +63,7 @@ export class Bootstrapper implements Part {
   #invitedUntil = Infinity;
   /** A staged backup. If this instance coordinates a bootstrap, the cluster begins with it. */
   #backup: SnapshotMeta | undefined;
-  /** The backup that the core has got, if any. */
+  /** The backup that was passed to the core, if any. */
   bootstrappedFrom: SnapshotMeta | undefined;
   #timer: Timer | undefined;
   readonly #ended = new AbortController();
@@ -152,7 +152,7 @@ export class Bootstrapper implements Part {
       const isLost =
         this.#joining === "invited" &&
         state.now - state.leaderContact >= SILENT_TIMEOUTS * state.options.electionTimeoutMs;
-      // This turn has emptied the inbox. So without the snapshot, nothing of that cluster is left, as after a restart.
+      // This turn has emptied the inbox. Once the partial snapshot is dropped, this member has no data of that cluster, as after a restart.
       if (isLost && snapshots.incoming.abandon()) this.#start();
       return;
     }
@@ -175,7 +175,7 @@ export class Bootstrapper implements Part {
     const name = nameOf(from);
     this.#refusals.delete(name);
     const known = this.#bootstrap.heard.get(name);
-    // Two processes have this name, and would replace each other's state all the time. The one with a cluster counts while it runs.
+    // Two processes have this name, and would replace each other's state all the time. The process that has a cluster wins as long as it runs.
     const isOther = known !== undefined && known.id !== from;
     if (isOther && known.clusterUid !== "" && state.clusterUid === "") return;
     const isNew = known === undefined;
@@ -193,7 +193,7 @@ export class Bootstrapper implements Part {
       this.#hear({ id, names: [], record: undefined, clusterUid });
   }
 
-  /** Returns whether the state counts. */
+  /** Records the state of another member. Returns false if the protocol ignores it. */
   #hear(state: BootstrapState): boolean {
     const { clock, raft, transport } = this.#settings;
     const name = nameOf(state.id);
@@ -218,7 +218,7 @@ export class Bootstrapper implements Part {
     const { own, isRepeatable } = this.#bootstrap;
     // A leader repeats lost entries only after an answer to its heartbeat.
     const isCalled = message.type === "Heartbeat" && uid !== "" && uid !== own.record?.clusterUid;
-    // No operator could empty the disk of an instance whose bootstrap has lost against another one.
+    // With `discover`, an instance may join another cluster than the one in its record, because no operator is there to empty its disk.
     const isFree = own.record === undefined || (isRepeatable && (isLog || isCalled));
     if (this.#stage !== "running" || !isFree) return false;
     if (!isLog) return true;
@@ -291,7 +291,7 @@ export class Bootstrapper implements Part {
       case "bootstrap":
         this.stop();
         this.#followed = step.configuration.clusterUid;
-        // The new cluster does not have the uid of the record, so the other members wait until it adds them.
+        // A cluster from a backup has another uid than the record, so the other members wait until that cluster adds them.
         if (
           this.#backup !== undefined &&
           step.configuration.voters[0]?.id === this.#settings.raft.id
@@ -386,7 +386,7 @@ export class Bootstrapper implements Part {
   }
 }
 
-/** Throws `RAFT_CORRUPT` if the state belongs to another log. Call it if no other member can send a state in its place. */
+/** Throws `RAFT_CORRUPT` if the state belongs to another log. Call it if no other member can send a replacement. */
 export function refuseForeignState({ stateMachine }: Pick<PartSettings, "stateMachine">): void {
   if (stateMachine.durable?.hasForeignState?.() !== true) return;
   const text = `the state on this disk belongs to another log, and may be the only copy of the data. Start with the log that belongs to it, in place of the present one. To go on without this state, move it away`;

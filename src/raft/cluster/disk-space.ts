@@ -230,7 +230,7 @@ export class Space implements Part {
     const { raft, transport } = this.#settings;
     const level = refusesSnapshots ? "full" : this.level;
     const last = this.#reported;
-    // With much room, the leader need not know soon what this member has applied.
+    // If space is low, the leader needs frequent reports of the applied index to limit new commands.
     const isUrgent = lastApplied !== last.lastApplied && roomBytes < 16 * reserveBytes;
     const isDue = now - last.at >= (isUrgent ? raft.heartbeatIntervalMs : REPORT_MS);
     if (!isDue && to === last.to && level === last.level) return;
@@ -292,7 +292,7 @@ export class Space implements Part {
     const intervalMs = this.level === "ok" ? RECLAIM_MS : URGENT_RECLAIM_MS;
     if (now < this.#reclaimAt + intervalMs || stateMachine.durable?.reclaim === undefined) return;
     this.#reclaimAt = Infinity;
-    // To rewrite data that is not deleted takes space for a while.
+    // A thorough run also rewrites live data, which needs free space for a while.
     const isThorough = isFull(this.level) && freeBytes > reserveBytes / 2;
     void stateMachine.durable
       .reclaim(isThorough ? "thorough" : this.level === "ok" ? "usual" : "urgent")

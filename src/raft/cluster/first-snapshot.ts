@@ -79,7 +79,8 @@ export async function bootstrapFrom(
 export function firstIndexAfter(last: number, wallTime: number, random: () => number): number {
   const index = MAX_ENTRIES_PER_MS * Math.floor(wallTime);
   if (index > last) return index;
-  // The clock is wrong, or was wrong when the old cluster was created. At least two new clusters with this data hardly use the same numbers.
+  // The clock is wrong, or was wrong when the old cluster was created. A random distance makes it unlikely that two clusters from this data
+  // use the same numbers.
   return last + DISTANCE + Math.floor(DISTANCE * random());
 }
 

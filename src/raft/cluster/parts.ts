@@ -29,7 +29,7 @@ export class Parts {
   readonly #id: string;
   /** The parts in the order of their turns. */
   readonly #all: readonly Part[];
-  /** Each call of a client asks these parts. */
+  /** The parts that can keep the member from serving. They are listed apart, because each client call checks them. */
   readonly #waiting: readonly Part[];
   readonly #handlers: Partial<Handlers>;
 

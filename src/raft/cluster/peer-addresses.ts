@@ -222,7 +222,8 @@ export class Members {
 
   /** Implements `LedCluster.formatVersion`. */
   formatVersionOfAll({ leadership, now, options }: Readonly<RaftState>): number | undefined {
-    // A silent member may have gone back to an older build since it introduced itself, also just before the last one was upgraded.
+    // A silent member may have been rolled back since it introduced itself. So each member must have responded recently, and after the last
+    // upgrade of any member.
     const heardSince = Math.max(this.announcedAt, now - 2 * options.heartbeatIntervalMs);
     if (leadership === undefined || this.#isAnnounced) return undefined;
     return this.lowestFormatVersion(leadership, heardSince);

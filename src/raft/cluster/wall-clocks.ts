@@ -140,11 +140,11 @@ export class WallClocks implements Part {
     const min = wallTime - this.#look();
     const receivedAt = this.#settings.clock.now();
     const isMember = membersOf(configurationOf(this.#state)).some(({ id }) => id === from);
-    // The question can be one of an earlier process.
+    // The report may answer a question from before a restart.
     if (!isMember || askedAt > receivedAt) return;
     const reading = { min, max: min + receivedAt - askedAt, receivedAt };
     const former = this.#readings.get(from);
-    // A slow answer says little, so it only confirms a reading that fits it.
+    // A slow answer is imprecise. If it matches the last reading, it only renews that reading.
     const isSlow = receivedAt - askedAt > TOLERANCE_MS;
     const isConfirmed = isSlow && former !== undefined && isNear(reading, middleOf(former));
     this.#readings.set(from, isConfirmed ? { ...former, receivedAt } : reading);

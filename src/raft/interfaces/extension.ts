@@ -46,7 +46,10 @@ export interface Extension<Result = unknown> {
   readonly prepareCommand?: ((payload: Uint8Array) => Uint8Array) | undefined;
   /** Returns whether a payload is the result of `prepareCommand`. Only members may send such a payload. It must not throw. */
   readonly isPrepared?: ((payload: Uint8Array) => boolean) | undefined;
-  /** For a state machine that copies its answers: returns a query for `outer` that first passes the answer through `check`, which can throw. */
+  /**
+   * Avoids copying an answer that a client gets. Returns a query whose answer passes through `check` instead. `check` can throw. `outer` is
+   * the state machine that gets the query, which may be a wrapper.
+   */
   readonly checkingAnswer?: (
     outer: { readonly query: unknown },
     query: unknown,
@@ -77,7 +80,7 @@ export interface Extension<Result = unknown> {
   // With the sessions of clients
 
   /**
-   * Takes the place of `apply` and `stopsEarly`. It applies the commands that `next` returns, until none is left or they have used
+   * Replaces `apply` and `stopsEarly`. It applies the commands that `next` returns, until none is left or they have used
    * `maxBytes` of memory. It takes them one by one, because taking a command already updates the command's session.
    */
   applyEach?(
@@ -117,17 +120,17 @@ export interface ExtendedCluster extends LedCluster {
 export interface Announcer {
   /** The text for `LedMember.announcement`. The node reads it in each turn. */
   readonly announcement: string;
-  /** `RaftNode.ready` waits for this. */
+  /** Whether the state machine is ready. `RaftNode.ready` waits for it. */
   readonly isReady: boolean;
   /** Says why the member is not ready, if that needs an operator. */
   readonly waitingFor: string | undefined;
   /** Says what a member that is not ready does meanwhile, such as `"checks its data"`. */
   readonly progress?: string | undefined;
-  /** Gets the text of `LedMember.answer`. */
+  /** Receives the text that the leader has passed to `LedMember.answer`. */
   onAnswer(text: string, member: AnnouncingMember): void;
 }
 
-/** The member of an `Announcer`. */
+/** The member on which an `Announcer` runs. */
 export interface AnnouncingMember {
   readonly logger: Logger;
   /** Resolves with the answer to a query. Rejects like `RaftNode.read`. */
@@ -138,13 +141,13 @@ export interface AnnouncingMember {
 export interface LedMember {
   readonly id: string;
   readonly name: string;
-  /** `undefined` if none has arrived in this term. */
+  /** The last announcement of the member, or `undefined` if none has arrived in this term. */
   readonly announcement: string | undefined;
   /** Whether it has not responded for four election timeouts. */
   readonly isSilent: boolean;
   /** Time in milliseconds for which it has not responded to this leader. */
   readonly silentMs: number;
-  /** `undefined` until it has introduced itself. */
+  /** The format version of the member, or `undefined` until it has introduced itself. */
   readonly formatVersion: number | undefined;
   /** Whether it is a voter that responds and has an intact state. */
   readonly canLead: boolean;
@@ -179,7 +182,7 @@ export interface Supervised {
   onTurn(now: number): void;
   /** Says why the state may be wrong, after an exception. The node then answers no call from it, and takes no snapshot. */
   readonly doubt: string | undefined;
-  /** Says how an operator can end the doubt. */
+  /** Tells an operator how to resolve the doubt. */
   readonly wayOut: string;
   /** Whether the node should replace the wrong state with that of its leader. */
   readonly wantsRepair: boolean;
@@ -198,11 +201,11 @@ export interface Supervised {
   waitsForTurn(isDue: boolean): boolean;
   /** Returns a command that the leader appends ahead of all waiting ones. The next call comes after it was applied. */
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;
-  /** Runs if the node's option of this name returns nothing. */
+  /** Called if the node's option `whileLeading` returns no command. */
   whileLeading: LeaderTask;
 }
 
-/** The node of a `Supervised` state machine. */
+/** The services of the node for a `Supervised` state machine. */
 export interface MachineHost {
   readonly id: NodeId;
   readonly load?: MachineLoad;
@@ -216,11 +219,11 @@ export interface MachineHost {
   leader(): NodeId | undefined;
   /** Returns the space in bytes that new data may still take, if the storage measures it. */
   roomBytes(): number | undefined;
-  /** Saves the last snapshot and the entries after it as a backup. Resolves with its place, or `undefined` if the storage keeps none. */
+  /** Saves the last snapshot and the entries after it as a backup. Resolves with its location, or `undefined` if the storage keeps none. */
   keepLog(): Promise<string | undefined>;
 }
 
-/** The work of a state machine on a large state. The state machine writes these fields, and the node reads them in each turn. */
+/** Describes slow work on a large state, such as a snapshot. The state machine writes these fields, and the node reads them in each turn. */
 export interface MachineLoad {
   /** Time in milliseconds for which a member with this state may block its event loop. The others wait that much longer for it. */
   graceMs: number;
@@ -228,6 +231,6 @@ export interface MachineLoad {
   isHolding: boolean;
   /** Number of values in the state, when they were last counted. */
   values?: number;
-  /** Set by the node. The state machine then abandons the work. */
+  /** Set by the node when it stops. The state machine then abandons the work. */
   isStopped: boolean;
 }

@@ -1,4 +1,4 @@
-/** The fast way to give an empty member a large durable state: as the files of its database. Whenever it fails, a snapshot is sent instead. */
+/** Sends a large durable state to an empty member as database files, which is faster than a snapshot. If that fails, the node sends a snapshot. */
 
 import type { LogIndex } from "../core/types.ts";
 
@@ -25,7 +25,7 @@ export interface StateFiles {
   dropOthers(id: string): Promise<void>;
 }
 
-/** Its methods never reject. */
+/** Stores the files that another member sends. Its methods never reject. */
 export interface IncomingFiles {
   /** Adds the next bytes. If the last call resolves with `undefined`, the files are durable and intact. */
   write(bytes: Uint8Array, isLast: boolean): Promise<FileRefusal | undefined>;
@@ -35,6 +35,6 @@ export interface IncomingFiles {
 
 export interface FileRefusal {
   readonly reason: string;
-  /** The name of a file, if the reason is that it has arrived damaged. */
+  /** The name of the file that has arrived damaged, if that is the reason. */
   readonly damaged?: string | undefined;
 }

@@ -24,7 +24,7 @@ export interface SnapshotChunk {
   readonly data: Uint8Array;
   /** The size of all chunks, if they hold the files of a database. */
   readonly fileBytes?: number | undefined;
-  /** An estimate of that size in other cases, as soon as the sender has one. */
+  /** The estimated size of all chunks, if they hold no files and the sender has an estimate. */
   readonly expectedBytes?: number | undefined;
 }
 
@@ -39,7 +39,7 @@ export interface SnapshotChunkResponse {
   readonly term: Term;
   readonly snapshotId: string;
   readonly next: number;
-  /** Set if the follower cannot use the files of a database: to the name of a damaged one, or else to `""`. */
+  /** Set if the follower cannot use the files of a database. It is the name of the damaged file, or `""` for other reasons. */
   readonly refusedFile?: string | undefined;
 }
 
@@ -196,7 +196,7 @@ export interface VerdictMessage {
   readonly cost?: CheckCost | undefined;
 }
 
-/** For how many milliseconds a checksum has held commands, and has used the processor. Only measured for the state of a definition. */
+/** Time in milliseconds for which a checksum has blocked commands, and its processor time. Only measured for the state of a definition. */
 export type CheckCost = Readonly<Record<"heldMs" | "workedMs", number>>;
 
 /** The messages with which members compare their states. */

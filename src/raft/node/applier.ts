@@ -119,7 +119,7 @@ export class Applier<Result> {
       if (this.#isStopped) throw rejection("RAFT_STOPPED", "this node has stopped");
       await this.save().catch(this.#node.haltOn);
     });
-    // Its callback runs before the one that lets tasks go on.
+    // Registered first, so that `start` runs before the delayed tasks continue.
     const result = flushed.then(start);
     const capturing = flushed
       .catch(() => this.stop())
@@ -148,7 +148,7 @@ export class Applier<Result> {
 
   #apply(all: readonly Entry[]): ApplyResult<Result> | Promise<ApplyResult<Result>> {
     if ((all[0]?.index ?? Infinity) <= this.#index) return this.#skip(all);
-    // A check needs the state at exactly this index.
+    // Stops at this index if the members are about to compare their states there.
     const awaited = this.#node.parts.verifier.awaitedIndex ?? 0;
     const entries = awaited > this.#index ? all.filter(({ index }) => index <= awaited) : all;
     const commands = entries.filter(isCommand);
@@ -261,7 +261,7 @@ export class Applier<Result> {
   async #restore({ id, index }: ReceivedState, files?: AsyncIterable<Uint8Array>): Promise<void> {
     const { stateMachine: machine, storage } = this.#settings;
     let failure: unknown;
-    // The error of the disk is the cause, whatever the state machine makes of it.
+    // Records an error of the disk, because the state machine may wrap or swallow it.
     const read = (progress?: Progress) =>
       storedChunks(
         storage,
@@ -325,13 +325,13 @@ function applyFailed(cause: unknown): Error {
 const FEW_COMMANDS = 16;
 const CHEAP_MS = 0.5;
 
-/** Limits for how long the state machine blocks the event loop. No heartbeat leaves or is answered in that time. */
+/** Limits the time for which the state machine blocks the event loop. No heartbeat is sent or answered in that time. */
 export class TimeSlice {
   /** Maximum number of commands for the next call of `apply`. */
   commands: number = FEW_COMMANDS;
   readonly #clock: Clock;
   readonly #sliceMs: number;
-  /** Duration of the last call with a single command, or of a shorter one since. Smaller calls cannot save this time. */
+  /** The estimated fixed cost of a call: the duration of the last call with one command, or of any faster call since. */
   #singleMs = 0;
   #endsAt = 0;
 
@@ -359,7 +359,7 @@ export class TimeSlice {
     const tookMs = this.#clock.now() - startedAt;
     this.#singleMs = count === 1 ? tookMs : Math.min(this.#singleMs, tookMs);
     const factor = (this.#sliceMs + this.#singleMs) / tookMs;
-    // A small count must change, too, or it would never show whether the time depends on it.
+    // Rounds away from `count`, so that even a small count changes and shows its effect on the time.
     const fitting = factor < 1 ? Math.floor(count * factor) : Math.ceil(count * factor);
     const isCheap = tookMs < CHEAP_MS && !isPromise(results);
     const trusted = stopsEarly ? Infinity : Math.max(FEW_COMMANDS, isCheap ? 0 : 2 * count);

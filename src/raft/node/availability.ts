@@ -83,23 +83,23 @@ export class Availability {
   /** The error for calls while this member may not serve. Clients then try another member. */
   get error(): RaftError | undefined {
     const why = this.#loneliness;
-    // A client names the reason of this code when its call times out.
+    // With this code, a client includes the reason in the error of a call that times out.
     return (
       this.backupError ?? (why === undefined ? undefined : rejection("RAFT_NOT_ADMITTED", why))
     );
   }
 
-  /** The error for a backup. A cluster with too few voters needs one most. */
+  /** The error for a backup. Unlike `error`, it allows a cluster with too few voters, which needs a backup most. */
   get backupError(): RaftError | undefined {
     if (this.stopReason !== undefined) return this.#stoppedError;
     const { state } = this.#node;
     const why = this.#ownProblem;
     if (configurationOf(state).voters.length > 0) {
       if (why === undefined) return undefined;
-      // A halted leader may have no successor, so its clients need to learn the way out.
+      // A halted leader may have no successor, so it uses the code whose advice reaches the callers.
       if (why === this.#node.damage.halt && state.role === "leader")
         return rejection("RAFT_NOT_ADMITTED", why);
-      // A client that reaches only this member needs the name of the leader to be passed on.
+      // A client that reaches only this member needs the leader's name to ask for a relay.
       const isNamed = this.suspension !== undefined && state.role !== "leader";
       return rejection("RAFT_NOT_LEADER", why, {
         leader: isNamed ? this.#node.leaderHint : undefined,
@@ -126,7 +126,7 @@ export class Availability {
     const { state } = this.#node;
     const { leadership } = state;
     if (leadership === undefined || this.#ownProblem === undefined) return;
-    // The state machine knows best who has applied the command. A transfer to another member would block its decision.
+    // A state machine in doubt chooses the next leader itself, because it knows who has applied the command. Another transfer would block that.
     if (this.#ownProblem === this.#node.supervisor?.suspension) return;
     if (leadership.transfer !== undefined || state.commitIndex < leadership.firstIndex) return;
     const target = successorOf(state, leadership)?.id;

@@ -75,12 +75,12 @@ export async function withEntries(
     }
   }
   const all = joined();
-  // A generator that has not started would leave the source open.
+  // Closes the source explicitly, because `return` skips the `finally` of a generator that has not started.
   const steps = { next: () => all.next(), return: () => source.close().then(() => all.return()) };
   return { ...captured, index, time, logBytes, chunks: { [Symbol.asyncIterator]: () => steps } };
 }
 
-/** Implements `MachineHost.keepLog`. It has all applied entries. Rejects if the disk has no room. @internal */
+/** Implements `MachineHost.keepLog`. The backup has all applied entries. Rejects if the disk has no room. @internal */
 export async function keepLog(
   { storage, stateMachineName, clock }: Settings,
   state: Readonly<RaftState>,

@@ -52,7 +52,7 @@ export class Backups {
         );
         const moment = { clusterUid: clusterUidOf(state), index, term: state.currentTerm, time };
         const captured = { stateMachine: stateMachineName, ...moment, chunks };
-        // A state from another member can be ahead of a log that does not lead to it.
+        // A state from another member can be ahead of the commit index. The entries of this log may then not belong to it.
         resolve(isLocal && index <= state.commitIndex ? this.#withLog(captured) : captured);
       };
       const failed = (_: number, error: RaftError): void => {
@@ -119,7 +119,7 @@ class BackupChunks implements AsyncIterableIterator<Uint8Array> {
 
   async return(): Promise<IteratorResult<Uint8Array>> {
     this.hasEnded = true;
-    // A generator of users may throw if it is interrupted.
+    // A user's generator may throw if it is interrupted.
     await this.#chunks.return(undefined).catch(() => undefined);
     return { done: true, value: undefined };
   }

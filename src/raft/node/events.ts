@@ -69,7 +69,7 @@ export class Events {
   /** Emits the events for what has changed in a turn. `startedAt` is the time at which the turn began. */
   onTurn(startedAt: number): void {
     const { raft, turns, proposals } = this.#driver;
-    // This is also called after commands were applied, which is no turn.
+    // This method is also called after `apply`, which does not count as a turn.
     if (turnChannel.hasSubscribers && turns > this.#turns) this.#publishTurn(startedAt);
     this.#turns = turns;
     this.#proposals = proposals.accepted;

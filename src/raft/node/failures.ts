@@ -109,7 +109,7 @@ export function applyError(what: string, cause: unknown): RaftError {
   return new RaftError("RAFT_APPLY_FAILED", `${what}: ${messageOf(cause)}`, { cause });
 }
 
-/** Minimum time in milliseconds between two looks: while probes are late, and otherwise. */
+/** Minimum time in milliseconds between two checks of the thread pool: while probes are late, and while they are not. */
 const LOOK_MS = 40;
 const CALM_MS = 200;
 
@@ -122,7 +122,7 @@ const WARNING =
 
 /**
  * Notices that the application keeps libuv's thread pool full, on which the scans and flushes of LevelDB depend. It counts how often a probe
- * is unfinished at a later look. The duration of a probe would also include the pauses of this thread.
+ * is still unfinished at the next check. Timing the probes would not work, because that includes the pauses of this thread.
  */
 export class PoolWatch {
   readonly #settings: Settings;
@@ -136,7 +136,7 @@ export class PoolWatch {
     this.#warn = warningEvery(60_000, settings);
   }
 
-  /** Returns true if a look is due, and shows that the pool is full. */
+  /** Checks the pool if that is due. Returns true if this check finds it full. */
   look(now: number): boolean {
     if (now < this.#lookAt) return false;
     this.#lookAt = now + LOOK_MS;

@@ -92,7 +92,7 @@ export class LeaderTaskCaller {
     }
   }
 
-  /** A rejected command must not stop the leader. After a switch that removes its name, it would stop one leader after the other. */
+  /** Only logs a rejected command. Otherwise a new version that removes the command would stop one leader after another. */
   #prepared(command: Uint8Array): Uint8Array | undefined {
     const { extension, logger } = this.#settings;
     try {

@@ -42,7 +42,7 @@ export class LeadershipTransfer {
     if (target === this.#settings.name) return;
 
     const { clock, raft } = this.#settings;
-    // A member that has just been repaired says so in its next response.
+    // Waits for two heartbeats, because a member that was just repaired reports that only in its next response.
     const refuseAt = clock.now() + 2 * raft.heartbeatIntervalMs;
     await this.#waiters.until(signal, () => {
       const { notLeaderError } = this.#driver.availability;

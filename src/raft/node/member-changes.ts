@@ -213,7 +213,7 @@ export class Membership {
     const configuration = configurationOf(this.#state);
     const { change } = configuration;
     const hasEnded = change?.state === "cancelled" || (isReplaced && change?.state === "done");
-    // Otherwise, the disk that an earlier change has added would be taken for the new one.
+    // For a replacement, the last change counts only if it also removed this name. Otherwise the old disk would be mistaken for the new one.
     const isSame = !isReplaced || change?.remove.some((id) => nameOf(id) === name) === true;
     const added = isSame && (repeated || !hasEnded) ? (change?.add ?? []) : [];
     const members = [
@@ -280,7 +280,7 @@ export class Membership {
       const configuration = configurationOf(this.#state);
       const { change } = configuration;
       const isKnown = change !== undefined && isSameChange(change, request);
-      // The core answers in these cases.
+      // In these cases, the core decides about the request.
       if (leadership === undefined || isKnown || nextConfiguration(configuration) !== undefined)
         return true;
       const { voters } = lastConfiguration({
@@ -323,7 +323,7 @@ export class Membership {
         if (accepted === undefined) return undefined;
         const { role, currentTerm, configurations, commitIndex } = this.#state;
         const committed = configurationAt(configurations, commitIndex);
-        // First, because a leader that has removed itself may already have stepped down.
+        // This test comes first, because a leader that has removed itself may already have stepped down.
         if (committed.index >= accepted.index && isDone(committed.configuration))
           return this.#changed(committed);
         if (role === "leader" && currentTerm === accepted.term) return undefined;
@@ -408,7 +408,7 @@ export class Removal {
     const { id, electionTimeoutMs } = this.#settings.raft;
     if (role === "leader" || !isRemoved(configurations, commitIndex, id)) return undefined;
     this.#removedAt ??= now;
-    // Until then, callers can learn who leads now.
+    // Runs for another election timeout, so that callers can learn who leads now.
     const stopAt = Math.max(this.#removedAt, leaderContact) + electionTimeoutMs;
     if (lastApplied < commitIndex || now < stopAt) return undefined;
     return removedError(`${this.#settings.name} was removed from the cluster`);

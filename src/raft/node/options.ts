@@ -352,7 +352,7 @@ function validateSpread(
     return [
       `the options contain ${groups.map((each) => `...${each.source}()`).join(" and ")}: ${advice}`,
     ];
-  // A wrapper of the state machine has its name.
+  // Compares names, because a wrapper of the state machine is another object with the same name.
   if (nameIn(given.stateMachine) !== nameIn(options.stateMachine))
     return [`stateMachine replaces the state machine of ...${source}(): ${advice}`];
   if (options.whileLeading !== undefined && given.whileLeading !== options.whileLeading)

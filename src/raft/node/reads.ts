@@ -94,7 +94,7 @@ export class Reads<Query, Answer> {
     [];
   /** Number of times that the state was replaced. */
   #restores = 0;
-  /** The reads whose `Wait` is for a turn. */
+  /** The reads that wait for their turn to run, and not for a change. */
   readonly #inLine = new Set<Read<Query, Answer>>();
   readonly #shedder = new Shedder();
 
@@ -157,7 +157,7 @@ export class Reads<Query, Answer> {
     if (this.#deferred.size > 0) onWake();
     if (this.#deferred.size + this.#inLine.size > 0) this.#shed();
     if (this.#woken.length === 0) return;
-    // New queries must not use up the time of these. An `answer` is meant for the present state.
+    // Woken queries get a time slice of their own. One with an `answer` is never delayed, because the answer is for the present state.
     slice?.begin();
     for (const { read, answer } of this.#woken.splice(0))
       if (answer === undefined && slice?.isOver === true) this.#woken.push({ read, answer });
@@ -300,7 +300,7 @@ export class Reads<Query, Answer> {
     const isDisk = isRaftError(cause, "RAFT_STORAGE_FAILED");
     if (!isDisk && !isRaftError(cause, "RAFT_CORRUPT"))
       return this.#fail([read], queryError(cause));
-    // Not `RAFT_QUERY_FAILED`, so that clients ask another member.
+    // The code is not `RAFT_QUERY_FAILED`, so that clients ask another member.
     const error = isDisk ? cause : applyError("the state of this member is damaged", cause);
     this.#fail([read], rejection(error.code, error.message, { cause }));
     this.#hooks.onDamage(error);

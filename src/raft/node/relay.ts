@@ -42,7 +42,7 @@ export function relay(
       const reason = opening.hasEnded
         ? `no connection within ${CONNECT_TIMEOUT_MS} ms`
         : messageOf(error);
-      // A client that asks for a certain member only wants to know whether it runs, and notices who answers.
+      // No warning if the client asked for a specific member. It only checks whether that member runs, and sees that another one answers.
       if (client.relayTo === name)
         logger.warn(`cannot pass a client on to the leader ${name}: ${reason}`);
       handler = serve();

@@ -38,7 +38,7 @@ interface RepairHost extends Pick<Host, "state" | "report" | "wantTurn"> {
   onReplacing(): void;
 }
 
-/** Number of election timeouts between two requests of an overruled member for its leader's state. */
+/** Number of election timeouts between two requests for the leader's state, while `Supervised.wantsRepair` is set. */
 const ASK_LEADER_EVERY = 6;
 
 /** Holds the repair of a member from its request to its end. There is at most one at a time. */
@@ -75,7 +75,7 @@ export class Repairs {
     return work;
   }
 
-  /** Takes the next step against damage or against a state that the log has overruled, if one is due. */
+  /** Starts a hand-over or a repair if the state is damaged, or if the state machine asks for a repair. */
   onTurn(): void {
     const { state, damage, parts } = this.#node;
     damage.onTurn();
@@ -87,11 +87,11 @@ export class Repairs {
     const { supervised } = this.#settings.extension;
     if (this.current !== undefined || state.leader === undefined) return;
     if (state.now < this.#askLeaderAt || supervised?.wantsRepair !== true) return;
-    // A member that has differed before may be the only one with an acknowledged command.
+    // A member that has differed before waits for an operator, because only its state may have an acknowledged command.
     if (this.#node.availability.isWrong) return;
     this.#askLeaderAt = state.now + ASK_LEADER_EVERY * state.options.electionTimeoutMs;
     this.#settings.logger.error(`its state is wrong, because ${supervised.doubt}`);
-    // The leader may get into doubt itself. This member must then apply the log again, to take part in the decision.
+    // Asks only once, because the leader may get into doubt, too. This member must then go on applying the log, to take part in the decision.
     this.#heal([state.leader], 1);
   }
 
@@ -111,7 +111,7 @@ class Repair {
   readonly result: Promise<Repaired>;
   hasBegun = false;
   keepsBackup = true;
-  /** Number of unanswered requests after which it gives up, if that is not the usual one. */
+  /** Number of unanswered requests after which the repair gives up. `undefined` for the default. */
   requests: number | undefined;
   #isStopped = false;
   readonly #settings: Settings;
@@ -226,9 +226,9 @@ class Repair {
     const { storage, stateMachine, stateMachineName, clock } = this.#settings;
     const { applier, snapshots, state } = this.#node;
     if (storage.keepAside === undefined || !this.keepsBackup) return undefined;
-    // Only the log has the commands that such a state lacks.
+    // Such a state cannot be saved, so the backup gets the last snapshot and the log.
     if (this.#settings.extension.supervised?.snapshotObstacle !== undefined) return await keepLog(this.#settings, state);
-    // The cluster would refuse new data if the backup took more.
+    // Limits the backup to the free room, because a full disk would make the cluster refuse new data.
     let room = storage.diskUsage?.roomBytes ?? Infinity;
     const isStopped = (): boolean => this.#isStopped;
     async function* chunks(): AsyncGenerator<Uint8Array> {
@@ -276,7 +276,7 @@ const WAY_OUT =
 /**
  * Looks for damage, and heals a damaged state, whatever has found the damage.
  *
- * To stop and start with an empty state would be simpler. But the member would then count on the votes and the states of the others, which
+ * To stop and start with an empty state would be simpler. But the member would then depend on the votes and the states of the others, which
  * can be leaving or be damaged, too. So it hands over the leadership and repairs itself. It keeps voting, and keeps its state until another
  * one has arrived.
  *
@@ -313,7 +313,10 @@ export class Damage {
     return isOfState && this.#cause !== undefined;
   }
 
-  /** Returns the error for a query that has met damage. A leader that cannot hand over ends the call, whose retries would disturb others. */
+  /**
+   * Returns the error for a query that has met damage. A leader that cannot hand over returns a final error, because retries would disturb
+   * other calls.
+   */
   refusalFor(cause: unknown): RaftError | undefined {
     if (!this.explains(cause)) return undefined;
     this.#lookForDamage();
@@ -331,7 +334,7 @@ export class Damage {
     return rejection(code, text, { cause });
   }
 
-  /** Returns `halt`. */
+  /** Halts the member, and returns the explanation. */
   onHalt(): string {
     if (this.halt !== undefined) return this.halt;
     const { name, logger } = this.#settings;
@@ -346,7 +349,7 @@ export class Damage {
     this.halt = undefined;
   }
 
-  /** Records what reads have found, and checks the files if that is due. No read notices a record that damage hides. */
+  /** Records the damage that reads have found. Also checks the files at intervals, because damage can hide a record from all reads. */
   onTurn(): void {
     this.#lookForDamage();
     const { files } = this.#settings.extension;
@@ -402,7 +405,7 @@ export class Damage {
   }
 }
 
-/** A member that has lost its state stores entries as usual, and reports the loss only in its response to a heartbeat. */
+/** Whether a follower is known to have a state. It must have answered a heartbeat, because only that response reports a lost state. */
 function hasState({ mode, round }: Progress): boolean {
   return mode === "replicate" && round > 0;
 }

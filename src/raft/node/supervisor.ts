@@ -23,7 +23,7 @@ interface SupervisedNode<Result> {
 }
 
 export class Supervisor<Result> {
-  /** Explains why this member answers no clients, if a doubt has lasted. Until then, their calls wait. */
+  /** Explains why this member answers no clients, once a doubt has lasted for an election timeout. Until then, their calls wait. */
   suspension: string | undefined;
   readonly #settings: Settings;
   readonly #machine: Supervised;
@@ -85,7 +85,7 @@ export class Supervisor<Result> {
     const { raft } = this.#node;
     const { leadership, lastApplied, currentTerm: term } = raft.state;
     if (leadership === undefined) return (this.#hasHeld = false);
-    // A leader that is being removed could not stay to be the witness of an exception.
+    // A leader that is being removed takes no commands, because it could not stay to confirm that one of them has thrown.
     const isLeaving = !has(configurationOf(raft.state).voters, this.#settings.raft.id);
     this.#hasHeld = this.#machine.holdsCommands(term) || this.#isDeciding || isLeaving;
     const isDue = this.#hasHeld || now >= this.#decideAt;

@@ -1,5 +1,5 @@
 /**
- * Every instance's part of the option `discover`: finds the other instances, reports to the leader, bootstraps a cluster at an operator's
+ * Implements the option `discover` on each instance: finds the other instances, reports to the leader, bootstraps a cluster at an operator's
  * request, and leaves it.
  *
  * The addresses are only hints. An instance never bootstraps a cluster by itself, because an empty disk cannot tell a first start from a
@@ -196,7 +196,7 @@ export class Discovery implements Part {
     const isUsed = (): boolean => this.#parts.bootstrapper.bootstrappedFrom === snapshot;
     try {
       await this.#stage(snapshot.id, backup.chunks);
-      // An upload can take long.
+      // Looks up the members again, because the upload may have taken long.
       const members = [self, ...(await this.#initialMembers()).filter(({ id }) => id !== raft.id)];
       const hasLog = (): boolean => this.#state.log.lastIndex > 0;
       await this.#parts.bootstrapper.withBackup(snapshot, () => this.#invite(members, hasLog));
@@ -414,13 +414,16 @@ export class Discovery implements Part {
     if (clusters.length === 1) return this.#parts.bootstrapper.explain(this.#whyNotJoined());
     const command =
       typeof this.#discover === "string" ? `"quorate bootstrap ${name}"` : '"quorate bootstrap"';
-    // A name server may shuffle its answer, and each new text is logged.
+    // Sorted, because a name server may shuffle its answer, and each new text is logged.
     const problems = answers.filter((answer) => typeof answer === "string").toSorted();
     const text = `no instance that answers has a cluster: if this is the first start, run ${command} once, and if the data was lost, add --backup FILE`;
     this.#parts.bootstrapper.explain([...problems.slice(0, 3), text].join("; "));
   }
 
-  /** A user who only reads that new instances are joining would wait, or restart the instances that have the last copies of the data. */
+  /**
+   * Explains why this instance has not joined. After a while, "joining" would mislead an operator, who might wait or restart the instances
+   * with the last copies of the data.
+   */
   #whyNotJoined(): string {
     const hopefulAt = Math.max(this.#joiningSince, this.#state.leaderContact);
     if (this.#since(hopefulAt) < DEAD_AFTER) return JOINING;

@@ -2,7 +2,8 @@
  * Decides when an instance that is leaving may stop although the cluster still lists it.
  *
  * A time limit would be simpler, but only the platform knows how late a successor can be. So a voter that the cluster needs serves until it is
- * killed, unless all instances are leaving. It must find that out without a leader, because the first stops end the majority.
+ * killed, unless all instances are leaving. It must detect that case without a leader, because the majority is lost once the first
+ * instances have stopped.
  *
  * All constants for times are in election timeouts.
  */
@@ -14,10 +15,10 @@ import type { LeavingAdvice } from "../../interfaces/transport.ts";
 import { ABSENT_AFTER, DEAD_AFTER } from "./voter-plan.ts";
 import type { PartSettings } from "../part.ts";
 
-/** Time for which the last instances wait for new ones that are silent, or if the data ends with them. A new host can take two minutes. */
+/** Time for which the last instances wait for successors, if an address is silent or their disks will be deleted. A new host can take two minutes. */
 const LAST_COPIES_WAIT = 360;
 
-/** A usual hand-over ends within this time, and logs nothing. */
+/** Time before a leaving instance logs why it waits. A usual hand-over is faster. */
 const QUIET_FOR = 2;
 
 const REASONS = {
@@ -34,7 +35,7 @@ export class Leaving {
   waitingFor: string | undefined;
   readonly #settings: PartSettings;
   #advice: { readonly advice: LeavingAdvice; readonly at: number };
-  /** The last sign of an instance that stays. */
+  /** When this instance last saw a sign that another instance stays. */
   #hopefulAt: number;
   /** The address that was silent in the last search. */
   #silent: string | undefined;

@@ -120,7 +120,7 @@ export class Healing {
         now - since >= DEAD_AFTER * electionTimeoutMs && isVoter(configurationOf(state), id);
       if (hasFailed || this.#failedAt.has(id)) this.#failedAt.set(id, now);
     }
-    // A sick voter stays as a learner. A removed one was only behind because it did not run.
+    // Removed members are forgotten, too. A sick voter is only demoted, so a removed one was behind because it was down.
     for (const [id, at] of this.#failedAt)
       if (now - at >= FORGOTTEN_AFTER * electionTimeoutMs || !has(listed, id))
         this.#failedAt.delete(id);

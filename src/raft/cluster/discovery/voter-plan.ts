@@ -25,19 +25,19 @@ export const DEAD_AFTER = 20;
 /** A learner that has been silent for this long is dropped. */
 export const FORGOTTEN_AFTER = 120;
 
-/** A learner must have kept up for this long before it gets a vote, unless a voter is leaving, or calls wait for its code. */
+/** A learner must have kept up for this long before it gets a vote, unless a voter is leaving, or no voter has the code that the leader needs. */
 const STEADY_AFTER = 6;
 
-/** A needed voter whose disk dies with it waits this long for a successor. The rest of its grace period is for `shrink`. */
+/** A leaving voter with an ephemeral disk waits this long for a successor. Then `shrink` must finish before the platform kills it. */
 const SHRINK_AFTER = 10;
 
 /** An instance that has run for this long is proven: it is not in a crash loop. */
 const PROVEN_AFTER = 1200;
 
-/** A version that hangs gets proven, too. After four days, which outlast a weekend, the zones count more than its age. */
+/** An instance that hangs also becomes proven, so old instances stay preferred. After four days (more than a weekend), zones matter more than age. */
 const TRUSTED_AFTER = 691_200;
 
-/** Instances count as one version if they start within this time: at first, and once they are proven. */
+/** Instances count as the same version if their starts are this close. The first limit is for new instances, the second for proven ones. */
 const SAME_AGE_WITHIN = 4;
 const SAME_RELEASE_WITHIN = 600;
 
@@ -58,7 +58,7 @@ export interface Instance extends Member {
   readonly isEphemeral: boolean;
   /** The time since its last response, or since the election of this leader if there was none. */
   readonly silence: number;
-  /** For how long it has had all that was committed a moment earlier. `undefined` if it is behind. */
+  /** Time for which it has kept up with the committed entries. `undefined` if it is behind. */
   readonly current: number | undefined;
   /** Like `current`, but it need not have applied the entries. That is enough for voting. */
   readonly hasLog: boolean;
@@ -85,7 +85,7 @@ export interface View {
   readonly change: { readonly promoted: readonly NodeId[]; readonly isStuck: boolean } | undefined;
 }
 
-/** `why` is a text for operators. A plan that has nothing to wait for has none. */
+/** The next step of the leader. `why` explains it to operators, and is `undefined` if there is nothing to wait for. */
 export type PlanStep =
   | { readonly type: "change"; readonly change: MembershipChange; readonly why: string }
   | { readonly type: "cancel"; readonly why: string }
@@ -138,7 +138,7 @@ export function adviceFor(view: View, id: NodeId): LeavingAdvice {
   // A silent learner may be a successor that is cut off.
   if (!instances.some((each) => (each.role === "voter" ? isHere(each) : !each.isLeaving)))
     return "last";
-  // Voters that restart in place are their own successors, so they take turns. Each leader finds the same order.
+  // Voters that restart with their disks get no successors, so they stop in turn. The order is by id, so that it is the same for each leader.
   const before = working.filter((each) => each.isLeaving && each.id < id);
   const isSpare = before.length >= missing && !self.isEphemeral && self.leavingFor >= DEAD_AFTER;
   return isSpare ? "stop" : "linger";
@@ -161,8 +161,9 @@ function replaceVoters(view: View): PlanStep | undefined {
 }
 
 /**
- * Leaves all votes to the instances that stay, if the majority would otherwise die with its disks. They may be too few to serve clients
- * (`availability.ts`), but they can add the next instances. With lasting disks, this would make a restart depend on one particular disk.
+ * Gives all votes to the instances that stay, if a majority of the voters is leaving and will lose its disks. They may be too few to serve
+ * clients (`availability.ts`), but they can add the next instances. With lasting disks, this would make a restart depend on one particular
+ * disk.
  */
 function shrink(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
@@ -171,7 +172,7 @@ function shrink(view: View): PlanStep | undefined {
   const fit = view.instances.filter(
     (each) => isHere(each) && each.hasLog && each.health !== "broken",
   );
-  // If a successor has only just caught up, the next ones are probably near.
+  // Waits if a successor has only just caught up, because more will probably follow soon.
   const isSettled: Test = (each) =>
     hasKeptUp(each, STEADY_AFTER) || each.uptime >= waited + DEAD_AFTER;
   if (!fit.some(isSettled)) return undefined;
@@ -228,8 +229,8 @@ function demoteSurplus(view: View): PlanStep | undefined {
 }
 
 /**
- * Swaps one voter for a better learner. Health counts first, then one vote for the needed code, an old majority, and then the zones. No swap undoes one with a higher
- * rank, so the votes cannot go round in a circle.
+ * Swaps one voter for a better learner. The goals are, in this order: healthy voters, one voter with the needed code, a majority of old
+ * instances, and even zones. No swap undoes a goal with a higher rank, so the swaps cannot cycle.
  */
 function improveVoters(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
@@ -334,8 +335,8 @@ function maySucceed(view: View, each: Instance): boolean {
 type Test = (each: Instance) => boolean;
 
 /**
- * Chooses the missing voters next to `voters`, so that the instances that pass `isNew` get no majority. Among the candidates that this allows,
- * one that is held or sick counts only if all are.
+ * Chooses the missing voters next to `voters`, so that the instances that pass `isNew` get no majority. Among the remaining candidates,
+ * it chooses a held or sick one only if there are no others.
  */
 function fillUp(
   view: View,
@@ -386,7 +387,7 @@ function unprovenIn(view: View): Test {
 function ageOfMajority(view: View, test: Test): number {
   const going = goingVoters(view);
   const voters = withRole(view, "voter").filter((each) => !going.includes(each) && test(each));
-  // A learner that is behind for a moment, or has not told its age yet, is worth the wait.
+  // Also counts a learner that is briefly behind or has not reported its age yet, so that the plan waits for it.
   const learners = withRole(view, "learner").filter(
     (each) =>
       isStaying(each) &&

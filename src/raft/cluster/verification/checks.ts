@@ -37,8 +37,8 @@ const MAX_RESTARTS = 3;
 const SOON_MS = 600_000;
 
 /**
- * The state of a definition is also compared after commands, if that holds them for at most `heldMs`. Until that was measured, the size of the
- * snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`. A state of at most
+ * The state of a definition is also compared after commands, if a check blocks commands for at most `heldMs`. Until that time is measured, the
+ * size of the snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`. A state of at most
  * `values` is slow only while the host is busy or the process is new, so its checks go on, with pauses of at most `SMALL_PAUSE_MS`.
  */
 const CHEAP = { heldMs: 200, values: 200_000, snapshotBytes: 8_000_000, rest: 35, pauseMs: 5000 };
@@ -64,7 +64,7 @@ interface Check {
   readonly request: Pick<ChecksumRequest, "term" | "number" | "index">;
   readonly startedAt: number;
   readonly restarts: number;
-  /** Whether a member waits for the result, to say ready or to stop. */
+  /** Whether a member waits for the result before it becomes ready or stops. */
   isAwaited: boolean;
   readonly costs: CheckCost[];
   readonly findings: Map<NodeId, Finding>;
@@ -124,7 +124,7 @@ export class Checks {
     const now = this.#settings.clock.now();
     const check = this.#check;
     this.#host.members.onHeard(from);
-    // The last result does not cover the state of the member.
+    // A report with number 0 asks for a new check, because the last result does not cover the member's state.
     if (number === 0 && (progress === 0 || this.isCheap)) this.#isWanted ||= check === undefined;
     if (number === 0 && check !== undefined) check.isAwaited = this.isCheap;
     const working = check?.working.get(from);
@@ -173,7 +173,7 @@ export class Checks {
     if (last === undefined) return now >= this.#startedAt + soonMs;
     const isOpen =
       last.outcome === "incomplete" || last.members.some(({ strikes }) => strikes === 1);
-    // The clock of another leader may have been far ahead, or a little.
+    // The age is negative if the clock of an earlier leader was ahead. Only a large error makes a check due.
     const ageMs = clock.wallTime() - last.time;
     return ageMs >= (isOpen ? soonMs : everyMs) || ageMs < -everyMs;
   }
@@ -207,7 +207,7 @@ export class Checks {
       else check.working.set(id, { heardAt: now, progress: 0, progressAt: now });
     }
     this.#check = check;
-    // At once, before any message says that later entries are committed.
+    // Asks at once, before any message tells a member that later entries are committed.
     this.#ask(check, now);
   }
 
@@ -255,12 +255,12 @@ export class Checks {
   #recordCosts(costs: readonly CheckCost[]): void {
     const { load, logger } = this.#settings;
     const [{ heldMs }, wasCheap] = [CHEAP, this.isCheap];
-    // The median, because a pause of one process must not end the cheap checks for a day.
+    // Uses the median, because a pause of one process must not end the cheap checks for a day.
     const cost = costs.toSorted((left, right) => left.heldMs - right.heldMs)[
       (costs.length - 1) >> 1
     ];
     if (cost === undefined) return;
-    // Nor must one pause of all, if the state is small and the check before was quick.
+    // A single pause of all members must not end them either, if the state is small and the previous check was quick.
     const wasQuick = load.graceMs === 0 && (this.cost?.heldMs ?? heldMs) < heldMs;
     this.cost = cost;
     if (cost.heldMs <= heldMs) return;

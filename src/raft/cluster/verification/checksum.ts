@@ -243,7 +243,7 @@ export class Reading {
       const isBusy = this.#stateIndex() > index;
       index = this.#stateIndex();
       const rest = this.isAwaited ? REST.awaited : REST.usual;
-      // A longer time was a pause of the process.
+      // The rest has a limit, because a very long `workedMs` means that the process was paused.
       if (isBusy) await pause(clock, rest * Math.min(workedMs, 10 * TURN_MS), this.#ending.signal);
       else await new Promise<void>((resolve) => clock.defer(resolve));
       this.#restedMs += clock.now() - since - workedMs;

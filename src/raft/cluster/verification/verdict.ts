@@ -29,7 +29,7 @@ export function verdictOf(
   }
   const intact = [...groups].flatMap(([name, group]) => (checksums.has(name) ? [] : [group]));
   const majority = intact.find((group) => hasQuorum(configuration, (id) => group.includes(id)));
-  // If a majority is only missing because members are absent, a quarantine goes on.
+  // Strikes are kept if the unchecked members could still complete a majority, so a quarantine outlasts their absence.
   const isOpen = [[] as NodeId[], ...intact].some((group) =>
     hasQuorum(configuration, (id) => group.includes(id) || !checksums.has(id)),
   );

@@ -1,7 +1,8 @@
 /**
  * Finds out whether the members have the same state, which Raft promises only if the state machine is deterministic and the disks are right.
- * This file has the part of each member: it computes its checksum on request, keeps the last result, and goes into quarantine if it has differed
- * from a majority twice. It then still votes and stores entries, but answers no clients and sends its state to no member.
+ * This file runs on each member, and `checks.ts` on the leader. A member computes its checksum on request, keeps the last result, and goes
+ * into quarantine if it has differed from a majority twice. It then still votes and stores entries, but answers no clients and sends its state
+ * to no member.
  */
 
 import { decode, encode } from "../../codec/msgpack.ts";
@@ -48,7 +49,7 @@ export class Verifier implements Part {
   #reading: Reading | undefined;
   /** Whether this member's strikes (failed checks) in the last result apply to its current state, and not to a state that was replaced. */
   #isOwn = false;
-  /** Whether `#isOwn` is only assumed. A state in memory saves no metadata, so it is unknown whether its fault survived a restart. */
+  /** Whether `#isOwn` is only a guess. A state in memory saves no metadata, so it is unknown whether its fault survived a restart. */
   #isAssumed = false;
   /** The last check in which the present state of this member took part. */
   #attended: Verification | undefined;
@@ -204,9 +205,9 @@ export class Verifier implements Part {
       const isRead = result?.checksum !== undefined && isAsked;
       if (isAsked && reason === result?.problem && reason !== MISSED) this.#attended = verification;
       this.checks.cost = cost;
-      // Damage is wrong whatever the majority has, so no operator needs to decide.
+      // A damaged state is wrong whatever the majority has, so the member repairs it without an operator.
       if (isRead && isDamaged(result.checksum)) this.#node.damage.onFound("some records");
-      // Without a majority, strikes are only carried on.
+      // Without a majority, a check repeats the earlier strikes, and says nothing about the present state.
       const isJudged = isRead && verdictFor(id, verification)?.result === "differs";
       const isFirst = this.last === undefined && this.#settings.stateMachine.durable === undefined;
       this.#isAssumed = !isJudged && (isFirst || this.#isAssumed);
@@ -214,7 +215,7 @@ export class Verifier implements Part {
         this.#withOwnStrikes(verification),
         isJudged || isFirst || (this.#isOwn && this.#strikes > 0),
       );
-      // The members say so themselves only after the next heartbeat, and the caller of `verify` may hand over at once.
+      // Members with strikes report that they cannot lead only after the next heartbeat, but the caller of `verify` may hand over at once.
       for (const peer of this.#node.state.leadership?.progress.keys() ?? [])
         if ((verdictFor(peer, verification)?.strikes ?? 0) > 0)
           this.#node.report({ type: "eligibility", peer, isIneligible: true });
@@ -225,7 +226,7 @@ export class Verifier implements Part {
       this.#askForCheck(leader, verification.term, "always");
   }
 
-  /** Asks for a check if this member has missed the last one. Without further commands, none would follow. */
+  /** Asks for a check if this member has missed the last one. Otherwise no check would follow until the next command. */
   #makeUpFor(reason: string | undefined, leader: NodeId, term: number): void {
     if (reason !== ABSENT && reason !== IN_DOUBT && reason !== MISSED) return;
     if (this.checks.isCheap && this.#settings.extension.supervised?.doubt === undefined)
@@ -300,7 +301,7 @@ export class Verifier implements Part {
   }
 }
 
-/** The repair comes first. A restart with other code would also apply commands again on which the members have agreed. */
+/** Returns the advice for a quarantine. The repair comes first, because a restart with other code would apply the agreed commands again. */
 function waysOut(name: string): string {
   return (
     `if the majority is right, run "quorate repair ${name}". If ${name} is right, run "quorate repair OTHER --from ${name}" for each other member. ` +

@@ -106,7 +106,7 @@ export class Incoming {
     );
     if (hasFiles || !this.lostState.wants(message))
       return this.#node.report({ type: "message", message });
-    // Not for the core: the sender need not be the leader.
+    // The core does not get this snapshot, because the sender need not be the leader.
     this.stored.pinned.requested = snapshot.id;
     this.lostState.onComplete(snapshot);
   }

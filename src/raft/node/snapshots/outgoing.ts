@@ -101,7 +101,7 @@ export class Outgoing {
   /** Sends the current state to a member that has lost its own. */
   onStateRequest({ type, from, minIndex, hasState }: StateRequest | RepairRequest): void {
     const { state } = this.#node;
-    // A damaged record would end this state, so it is only the last resort.
+    // A damaged state is sent only as a last resort, because a damaged record would make the transfer fail.
     const hasChoice = hasState === true || (!state.leadership && from !== state.leader);
     if (this.#node.damage.isFound && type === "StateRequest" && hasChoice) return;
     const isPossible = state.lastApplied >= minIndex && isTermDurable(state);
@@ -111,7 +111,7 @@ export class Outgoing {
 
   /** Captures the state for the transfers that wait for it. Call it whenever the state machine is idle. */
   onIdle(): void {
-    // An intact member should send its state.
+    // Waits while the state may be damaged, or while an intact member may take over and send its own.
     if (this.#suspectFiles > 0 || this.#node.damage.mayHandOver) return;
     const { state, damage } = this.#node;
     const retryAt = this.#failedAt + DAMAGED_PAUSE * state.options.electionTimeoutMs;
@@ -121,7 +121,7 @@ export class Outgoing {
       if (!this.#isUnsendable) this.#capture(transfer, this.#describe());
       else if (transfer.request !== undefined && this.#source.stored.isSaved(0)) {
         const { id, lastIncluded } = state.snapshot;
-        // A receiver takes equal ids for one transfer.
+        // Uses a new id, because a receiver treats chunks with the same id as one transfer.
         const own = snapshotId(lastIncluded.index, this.#settings, logBytesOf(id));
         this.#capture(transfer, { ...state.snapshot, id: own }, id);
       }
@@ -210,7 +210,7 @@ export class Outgoing {
     const { peer, term, request } = transfer;
     const { files: own } = this.#settings.extension;
     const mayUseFiles = request !== undefined && !this.#needRecords.delete(peer);
-    // A compaction can have hidden the damage, but a record has a checksum of its own.
+    // A damaged member sends records, which have their own checksums. In files, a compaction may have hidden the damage.
     const files = mayUseFiles && !this.#node.damage.isFound && own?.isLarge ? own : undefined;
     const onEnd = (delivered: boolean): void => this.#onEnd(transfer, delivered);
     const addressed = { peer, term, snapshot, files, storedId, onEnd };
@@ -262,9 +262,9 @@ interface Addressed {
   readonly peer: NodeId;
   readonly term: Term;
   readonly snapshot: SnapshotMeta;
-  /** Set to send these instead of the snapshot of the state machine. */
+  /** If set, these files are sent instead of a snapshot of the state machine. */
   readonly files: StateFiles | undefined;
-  /** Set to send this stored snapshot instead. */
+  /** If set, the stored snapshot with this id is sent instead. */
   readonly storedId: string | undefined;
   /** Called once, when the member has everything or the sender has given up. */
   readonly onEnd: (delivered: boolean) => void;
@@ -302,7 +302,7 @@ class SnapshotSender {
   #rest: Uint8Array | undefined;
   #isReading = false;
   #sentChunks = 0;
-  /** Oldest first. */
+  /** The chunks in flight, oldest first. */
   readonly #unconfirmed: Unconfirmed[] = [];
   /** Number of chunks that the line can take. `Bounds.chunksInFlight` also applies. */
   #window = 1;
@@ -383,7 +383,7 @@ class SnapshotSender {
     }
   }
 
-  /** Gives up if a later snapshot replaces this one, whose missing chunks would look like its end. */
+  /** Reads a stored snapshot. Gives up if a later one replaces it, because a deleted chunk would look like the end. */
   async *#readStored(id: string): AsyncGenerator<Uint8Array> {
     const isReplaced = (): boolean => this.#node.state.snapshot.id !== id;
     try {
@@ -407,7 +407,7 @@ class SnapshotSender {
     this.#window = Math.ceil(inFlight * Math.min(2, wantedMs / tookMs));
   }
 
-  /** Doubles the size of the pieces after a quick one, and halves it after a slow one. Returns whether this piece had the right size. */
+  /** Doubles the size of the pieces after a quick one, and halves it after a slow one. Returns true if the next piece has the same size. */
   #adaptPieces({ message, inFlight, isLate }: Unconfirmed, tookMs: number): boolean {
     const { bounds, raft } = this.#settings;
     const size = this.#pieceBytes;

@@ -196,7 +196,7 @@ export class SnapshotTaker {
     return this.#hasTurn(isDue) || isUrgent ? this.#take(last, compactTo(this.#cut())) : undefined;
   }
 
-  /** Whether a snapshot is due, and need not wait for other members. This method alone bounds the wait, whatever the leader does. */
+  /** Whether a snapshot is due and may start now. A long one waits for its turn, but only up to the limits here, whatever the leader does. */
   #hasTurn(isDue: boolean): boolean {
     const { extension, bounds, raft } = this.#settings;
     if (extension.supervised?.waitsForTurn(isDue) !== true) return isDue;
@@ -216,7 +216,7 @@ export class SnapshotTaker {
   #cut(): LogIndex {
     const { space } = this.#node.parts;
     const { supervised } = this.#settings.extension;
-    // Without the first entry, a new member gets the present state instead of the old commands.
+    // A definition always drops the first entry, so that a new member gets a snapshot and does not replay old commands.
     const usual = Math.max(this.#marks.cut(), supervised ? supervised.snapshotThrough || 1 : 0);
     if (!space.isMeasured) return usual;
     return Math.max(usual, Math.min(this.#marks.within(space.logBytes), space.slowestIndex));
@@ -259,7 +259,7 @@ export class SnapshotTaker {
 
   #isPossible(): boolean {
     if (this.#node.damage.halt !== undefined) return false;
-    // Each turn asks, also those that only answer reads.
+    // Returns early without new entries, because each turn calls this, even one that only answers reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
     return this.#settings.extension.supervised?.snapshotObstacle === undefined;
@@ -273,7 +273,10 @@ export class SnapshotTaker {
     return snapshotThrough > index && this.#ageMs >= REST * this.#tookMs;
   }
 
-  /** Whether the members of a definition have agreed on a later state. After its snapshot, a restart with other code repeats only the last commands. */
+  /**
+   * Whether a snapshot is due because the members of a definition have agreed on a newer state. A restart with other code then replays only
+   * the commands after it.
+   */
   #isAgreed(): boolean {
     const { supervised } = this.#settings.extension;
     if (supervised === undefined) return false;
