@@ -13,7 +13,9 @@ import { WallClocks } from "./wall-clocks.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 
 /** The data that the bootstrapper and the verifier have stored before a restart. */
-type Stored = Pick<OpenedStorage, "bootstrap"> & { readonly metadata: ReadonlyMap<string, Uint8Array> };
+type Stored = Pick<OpenedStorage, "bootstrap"> & {
+  readonly metadata: ReadonlyMap<string, Uint8Array>;
+};
 
 /** A member without the option `discover` drops these messages. With it, they may arrive at any stage of a bootstrap. */
 const WITHOUT_DISCOVERY = { Presence: ignore, PresenceResponse: ignore, Invitation: ignore };

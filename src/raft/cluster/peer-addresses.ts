@@ -51,14 +51,14 @@ export class Members {
   version = 0;
   /** When a member last announced another address or format version. */
   announcedAt: number = -Infinity;
+  /** The members whose connection has ended. */
+  readonly gone = new Set<NodeId>();
   readonly #self: Self;
   /** The addresses in the options, by name. */
   readonly #configured: ReadonlyMap<string, string>;
   readonly #announced = new Map<NodeId, Announcement>();
   /** The introductions that this member has recorded. */
   readonly #introductions = new WeakSet<PeerIdentity>();
-  /** The members whose connection has ended. */
-  readonly #gone = new Set<NodeId>();
   readonly #electionTimeoutMs: number;
   /** The configurations whose members take part in decisions: the last committed one, and all later ones. */
   #current: Configurations = [];
@@ -118,7 +118,7 @@ export class Members {
   announce(peer: PeerIdentity, configuration: Configuration): boolean {
     const { nodeId, address, formatVersion } = peer;
     const known = this.#announced.get(nodeId);
-    this.onHeard(nodeId);
+    this.gone.delete(nodeId);
     // A transport repeats the introduction of each open connection, but the peer may have moved since.
     if (known !== undefined && this.#introductions.has(peer)) return false;
     this.#introductions.add(peer);
@@ -154,21 +154,13 @@ export class Members {
 
   /** Returns whether `id` is this member, or a member that may still be connected to it. */
   isPresent(id: NodeId): boolean {
-    return this.isKnown(id) && !this.isGone(id);
-  }
-
-  isGone(id: NodeId): boolean {
-    return this.#gone.has(id);
-  }
-
-  onHeard(id: NodeId): void {
-    this.#gone.delete(id);
+    return this.isKnown(id) && !this.gone.has(id);
   }
 
   /** Records that the connection of a member has ended. */
   onGone(id: NodeId, configuration: Configuration): void {
     const members = membersOf(configuration);
-    for (const each of this.#gone.add(id)) if (!has(members, each)) this.#gone.delete(each);
+    for (const each of this.gone.add(id)) if (!has(members, each)) this.gone.delete(each);
   }
 
   /**

@@ -188,7 +188,8 @@ export class Coordinator implements Supervised, Announcer {
   waitsForTurn(isDue: boolean): boolean {
     const { bounds, state } = this.#machine;
     this.#isWaiting = isDue && atLimit("longHoldMs", state.expectedHoldMs > bounds.longHoldMs);
-    const hasTurn = this.#notice.turn === this.#host.id && this.#notice.from === this.#host.leader();
+    const hasTurn =
+      this.#notice.turn === this.#host.id && this.#notice.from === this.#host.leader();
     return this.#isWaiting && !hasTurn;
   }
 

@@ -7,21 +7,7 @@ import type { AnyDriver } from "./driver.ts";
 import { applyError } from "./failures.ts";
 import type { Settings } from "./options.ts";
 import { clusterTimeNow } from "../core/cluster-time.ts";
-import type { Leadership } from "../core/state.ts";
 import type { ExtendedCluster } from "../interfaces/extension.ts";
-
-/** Describes the cluster for the state machine of its leader. */
-export function ledCluster(
-  { raft: { state }, members, parts }: Pick<AnyDriver, "raft" | "members" | "parts">,
-  leadership: Leadership,
-): ExtendedCluster {
-  return {
-    term: state.currentTerm,
-    time: clusterTimeNow(state, leadership),
-    formatVersion: members.formatVersionOfAll(state),
-    members: parts.announcements.membersOf(leadership),
-  };
-}
 
 export class LeaderTaskCaller {
   readonly #settings: Settings;
@@ -48,7 +34,7 @@ export class LeaderTaskCaller {
 
   /** Calls `whileLeading` if it is due. A leader has at least one turn per heartbeat interval, so a call is at most one interval late. */
   onTurn(): void {
-    const { raft, parts } = this.#driver;
+    const { raft, members, parts } = this.#driver;
     const { leadership, lastApplied, now, currentTerm: term } = raft.state;
     const isReady = leadership !== undefined && lastApplied >= leadership.firstIndex;
     const isDue =
@@ -61,9 +47,12 @@ export class LeaderTaskCaller {
     this.#wantsCallSoon = false;
     let hasReturned = false;
     const command = this.#call({
-      ...ledCluster(this.#driver, leadership),
+      term,
+      time: clusterTimeNow(raft.state, leadership),
+      formatVersion: members.formatVersionOfAll(raft.state),
       wallTime: parts.clocks.agreedTime(),
       logger: this.#settings.logger,
+      members: parts.announcements.membersOf(leadership),
       callSoon: () => {
         if (!hasReturned) return void (this.#wantsCallSoon = true);
         this.#calledAt = -Infinity;

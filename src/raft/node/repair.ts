@@ -227,7 +227,8 @@ class Repair {
     const { applier, snapshots, state } = this.#node;
     if (storage.keepAside === undefined || !this.keepsBackup) return undefined;
     // Such a state cannot be saved, so the backup gets the last snapshot and the log.
-    if (this.#settings.extension.supervised?.snapshotObstacle !== undefined) return await keepLog(this.#settings, state);
+    if (this.#settings.extension.supervised?.snapshotObstacle !== undefined)
+      return await keepLog(this.#settings, state);
     // Limits the backup to the free room, because a full disk would make the cluster refuse new data.
     let room = storage.diskUsage?.roomBytes ?? Infinity;
     const isStopped = (): boolean => this.#isStopped;

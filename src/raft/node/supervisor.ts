@@ -1,5 +1,6 @@
 /** Appends the decisions of a `Supervised` state machine ahead of the waiting commands, and hides its state while that is in doubt. */
 
+import { clusterTimeNow } from "../core/cluster-time.ts";
 import { has } from "../core/membership.ts";
 import type { Raft } from "../core/raft.ts";
 import { configurationOf } from "../core/state.ts";
@@ -7,7 +8,6 @@ import type { Entry } from "../core/types.ts";
 import type { Supervised } from "../interfaces/extension.ts";
 import type { Members } from "../cluster/peer-addresses.ts";
 import { keepLog } from "./backup-log.ts";
-import { ledCluster } from "./leader-task.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Settings } from "./options.ts";
 import type { Proposals } from "./proposals.ts";
@@ -82,7 +82,7 @@ export class Supervisor<Result> {
 
   /** Appends a decision if one is due. Returns whether the queued commands must wait for a later turn. */
   lead(now: number, mayDecide: boolean): boolean {
-    const { raft } = this.#node;
+    const { raft, members, parts } = this.#node;
     const { leadership, lastApplied, currentTerm: term } = raft.state;
     if (leadership === undefined) return (this.#hasHeld = false);
     // A leader that is being removed takes no commands, because it could not stay to confirm that one of them has thrown.
@@ -92,8 +92,10 @@ export class Supervisor<Result> {
     if (!mayDecide || !isDue || this.#isDeciding || lastApplied < leadership.firstIndex)
       return this.#hasHeld;
     this.#decideAt = now + raft.state.options.heartbeatIntervalMs;
-    const cluster = ledCluster(this.#node, leadership);
-    const decision = cluster.members && this.#machine.decide(cluster, cluster.members);
+    const time = clusterTimeNow(raft.state, leadership);
+    const cluster = { term, time, formatVersion: members.formatVersionOfAll(raft.state) };
+    const led = parts.announcements.membersOf(leadership);
+    const decision = led && this.#machine.decide(cluster, led);
     if (decision === undefined) return this.#hasHeld;
     const command = this.#settings.extension.encodeCommand?.(decision, true) ?? decision;
     raft.step(now, { type: "propose", commands: [command] });

@@ -123,7 +123,7 @@ export class Checks {
   onReport({ from, term, number, progress, checksum, problem, cost }: ChecksumReport): void {
     const now = this.#settings.clock.now();
     const check = this.#check;
-    this.#host.members.onHeard(from);
+    this.#host.members.gone.delete(from);
     // A report with number 0 asks for a new check, because the last result does not cover the member's state.
     if (number === 0 && (progress === 0 || this.isCheap)) this.#isWanted ||= check === undefined;
     if (number === 0 && check !== undefined) check.isAwaited = this.isCheap;
@@ -284,7 +284,7 @@ export class Checks {
     );
     const reportedAt = this.#check?.working.get(id)?.heardAt;
     const hasReported = reportedAt !== this.#check?.startedAt;
-    return this.#host.members.isGone(id) || (!hasReported && now > heardAt + this.#timeOf(1));
+    return this.#host.members.gone.has(id) || (!hasReported && now > heardAt + this.#timeOf(1));
   }
 
   /** Sends the result to all members. It is called repeatedly, for members that have missed the message or were restarted. */

@@ -6,14 +6,13 @@
 
 import type { Input } from "../../core/ready.ts";
 import type { Entry, LogIndex } from "../../core/types.ts";
-import { Unserializable } from "../../errors.ts";
+import { isRaftError, Unserializable } from "../../errors.ts";
 import type { DurableState, StateMachine } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
 import { snapshotId } from "../../cluster/first-snapshot.ts";
 import { isFull } from "../../cluster/disk-space.ts";
 import type { Settings, SnapshotPolicy } from "../options.ts";
 import { atLimit } from "../../util/bounds.ts";
-import { isRaftError } from "../../errors.ts";
 import { applyError } from "../failures.ts";
 import type { SnapshotHost } from "./host.ts";
 import { inChunks } from "../../interfaces/storage.ts";

@@ -115,10 +115,7 @@ export class MigrationSteps {
   }
 
   /** Reads the rows from `next` on for which writes are waiting. */
-  async #takeWanted(
-    prefix: string,
-    next: string | undefined,
-  ): Promise<KeyEntry[]> {
+  async #takeWanted(prefix: string, next: string | undefined): Promise<KeyEntry[]> {
     const [{ wanted }, entries] = [this.#releases, [] as KeyEntry[]];
     let bytes = 0;
     for (const key of [...wanted].filter((each) => each.startsWith(prefix))) {

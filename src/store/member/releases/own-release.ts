@@ -126,8 +126,7 @@ export class OwnRelease implements Announcer {
 
   /** A ready member gets no more answers that would start a check. It stays ready, and keeps its report. */
   #repeatDryRun(): void {
-    if (this.member && this.#clock.now() >= this.#checkAt)
-      void this.#check(this.member, [], true);
+    if (this.member && this.#clock.now() >= this.#checkAt) void this.#check(this.member, [], true);
   }
 
   /** Resolves when a leader answers, or lets this member pass. The member is not ready until then. */
