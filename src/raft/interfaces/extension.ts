@@ -46,10 +46,7 @@ export interface Extension<Result = unknown> {
   readonly prepareCommand?: ((payload: Uint8Array) => Uint8Array) | undefined;
   /** Returns whether a payload is the result of `prepareCommand`. Only members may send such a payload. It must not throw. */
   readonly isPrepared?: ((payload: Uint8Array) => boolean) | undefined;
-  /**
-   * Avoids copying an answer that a client gets. Returns a query whose answer passes through `check` instead. `check` can throw. `outer` is
-   * the state machine that gets the query, which may be a wrapper.
-   */
+  /** Returns a query that passes its answer through `check`, which can throw, instead of copying it. `outer` may wrap the state machine. */
   readonly checkingAnswer?: (
     outer: { readonly query: unknown },
     query: unknown,
@@ -194,10 +191,7 @@ export interface Supervised {
   readonly snapshotThrough: LogIndex;
   /** A snapshot should not replace the log up to this index early, because other code may still have to apply it. */
   readonly unsureThrough: LogIndex;
-  /**
-   * Returns whether a due snapshot should wait, because it would block commands for long and this member does not have its turn yet. The
-   * state machine then asks the leader for a turn, until a call with `isDue` false.
-   */
+  /** Returns whether a due snapshot would block commands for long, and must wait for its turn. If so, asks the leader for that turn. */
   waitsForTurn(isDue: boolean): boolean;
   /** Returns a command that the leader appends ahead of all waiting ones. The next call comes after it was applied. */
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;

@@ -314,10 +314,7 @@ export class Damage {
     return isOfState && this.#cause !== undefined;
   }
 
-  /**
-   * Returns the error for a query that has met damage. A leader that cannot hand over returns a final error, because retries would disturb
-   * other calls.
-   */
+  /** Returns the error for a query that has met damage. It is final on a leader that cannot hand over, because retries would disturb others. */
   refusalFor(cause: unknown): RaftError | undefined {
     if (!this.explains(cause)) return undefined;
     this.#lookForDamage();

@@ -420,10 +420,7 @@ export class Discovery implements Part {
     this.#parts.bootstrapper.explain([...problems.slice(0, 3), text].join("; "));
   }
 
-  /**
-   * Explains why this instance has not joined. After a while, "joining" would mislead an operator, who might wait or restart the instances
-   * with the last copies of the data.
-   */
+  /** Explains why this instance has not joined. Just "joining" could make an operator wait, or restart the last instances with the data. */
   #whyNotJoined(): string {
     const hopefulAt = Math.max(this.#joiningSince, this.#state.leaderContact);
     if (this.#since(hopefulAt) < DEAD_AFTER) return JOINING;

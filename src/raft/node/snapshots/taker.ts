@@ -272,10 +272,7 @@ export class SnapshotTaker {
     return snapshotThrough > index && this.#ageMs >= REST * this.#tookMs;
   }
 
-  /**
-   * Whether a snapshot is due because the members of a definition have agreed on a newer state. A restart with other code then replays only
-   * the commands after it.
-   */
+  /** Whether the members of a definition have agreed on a newer state. Saving it keeps a restart with other code from replaying those commands. */
   #isAgreed(): boolean {
     const { supervised } = this.#settings.extension;
     if (supervised === undefined) return false;
