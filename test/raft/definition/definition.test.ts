@@ -6,7 +6,6 @@ import { describe, expect, test } from "vitest";
 import { jsonCommand, resultFrom } from "../../../src/raft/definition/commands.ts";
 import { Coordinator } from "../../../src/raft/definition/coordinator.ts";
 import { Machine } from "../../../src/raft/definition/machine.ts";
-import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { fromText, toText } from "../../../src/raft/definition/values.ts";
 import { Lines } from "../../store/embed/members.ts";
 import { ManualTimers } from "../../support/manual-clock.ts";
@@ -20,7 +19,6 @@ function member<State extends object>(initial: State, change: (state: State) => 
   coordinator.start({
     id: "n1/a",
     logger,
-    bounds: BOUNDS,
     clock: new ManualTimers(),
     scratch: undefined,
     logAtStart: { index: 0, term: 0 },
