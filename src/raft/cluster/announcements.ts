@@ -23,9 +23,7 @@ export class Announcements implements Part {
     Announcement: (message) => this.#onMessage(message),
     AnnouncementResponse: (message) => this.#onMessage(message),
   };
-  /** Set when a text arrives from another member. A `Supervised` state machine then decides in the next turn, which resets it. */
-  hasNews = false;
-  /** The last advice of the state machine while this member led. */
+  /** The last advice on votes that the state machine gave while this member was the leader. */
   advice: VoteAdvice = { needed: [], held: [] };
   readonly #settings: PartSettings;
   readonly #node: Host;
@@ -68,9 +66,9 @@ export class Announcements implements Part {
 
   #onMessage(message: Announcement): void {
     this.#receive(message);
-    this.hasNews = true;
-    const isAwaited = message.type !== "Announcement" || this.#settings.extension.supervised;
-    if (isAwaited) this.#node.wantTurn();
+    const { supervisor } = this.#node;
+    supervisor?.decideSoon();
+    if (message.type !== "Announcement" || supervisor !== undefined) this.#node.wantTurn();
   }
 
   #receive({ type, from, text }: Announcement): void {
@@ -87,7 +85,7 @@ export class Announcements implements Part {
     const { now, options } = this.#state;
     if (extension.announcer === undefined) return undefined;
     const configuration = configurationOf(this.#state);
-    // Silence counts until the previous call. After a pause of this leader, all members would otherwise seem silent.
+    // Measures silence only up to the previous call. Otherwise all members would seem silent after a pause of this process.
     const listedAt = this.#listedAt;
     this.#listedAt = now;
     const all = membersOf(configuration).map(({ id }): LedMember => {

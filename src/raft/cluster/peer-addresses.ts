@@ -51,6 +51,8 @@ export class Members {
   version = 0;
   /** When a member last announced another address or format version. */
   announcedAt: number = -Infinity;
+  /** The members whose connection has ended. */
+  readonly gone = new Set<NodeId>();
   readonly #self: Self;
   /** The addresses in the options, by name. */
   readonly #configured: ReadonlyMap<string, string>;
@@ -116,6 +118,7 @@ export class Members {
   announce(peer: PeerIdentity, configuration: Configuration): boolean {
     const { nodeId, address, formatVersion } = peer;
     const known = this.#announced.get(nodeId);
+    this.gone.delete(nodeId);
     // A transport repeats the introduction of each open connection, but the peer may have moved since.
     if (known !== undefined && this.#introductions.has(peer)) return false;
     this.#introductions.add(peer);
@@ -142,6 +145,22 @@ export class Members {
   /** Returns what a member has last said about itself, if anything. */
   introductionOf(id: NodeId): PeerIdentity | undefined {
     return this.#announced.get(id)?.peer;
+  }
+
+  /** Returns whether `id` is this member, or a member that has introduced itself. */
+  isKnown(id: NodeId): boolean {
+    return id === this.#self.id || this.#announced.has(id);
+  }
+
+  /** Returns whether `id` is this member, or a member that may still be connected to it. */
+  isPresent(id: NodeId): boolean {
+    return this.isKnown(id) && !this.gone.has(id);
+  }
+
+  /** Records that the connection of a member has ended. */
+  onGone(id: NodeId, configuration: Configuration): void {
+    const members = membersOf(configuration);
+    for (const each of this.gone.add(id)) if (!has(members, each)) this.gone.delete(each);
   }
 
   /**
@@ -195,7 +214,8 @@ export class Members {
 
   /** Implements `LedCluster.formatVersion`. */
   formatVersionOfAll({ leadership, now, options }: Readonly<RaftState>): number | undefined {
-    // A silent member may have gone back to an older build since it introduced itself, also just before the last one was upgraded.
+    // A silent member may have been rolled back since it introduced itself. So each member must have responded recently, and after the last
+    // upgrade of any member.
     const heardSince = Math.max(this.announcedAt, now - 2 * options.heartbeatIntervalMs);
     if (leadership === undefined || this.#isAnnounced) return undefined;
     return this.lowestFormatVersion(leadership, heardSince);

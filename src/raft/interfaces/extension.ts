@@ -46,7 +46,7 @@ export interface Extension<Result = unknown> {
   readonly prepareCommand?: ((payload: Uint8Array) => Uint8Array) | undefined;
   /** Returns whether a payload is the result of `prepareCommand`. Only members may send such a payload. It must not throw. */
   readonly isPrepared?: ((payload: Uint8Array) => boolean) | undefined;
-  /** For a state machine that copies its answers: returns a query for `outer` that first passes the answer through `check`, which can throw. */
+  /** Returns a query that passes its answer through `check`, which can throw, instead of copying it. `outer` may wrap the state machine. */
   readonly checkingAnswer?: (
     outer: { readonly query: unknown },
     query: unknown,
@@ -77,7 +77,7 @@ export interface Extension<Result = unknown> {
   // With the sessions of clients
 
   /**
-   * Takes the place of `apply` and `stopsEarly`. It applies the commands that `next` returns, until none is left or they have used
+   * Replaces `apply` and `stopsEarly`. It applies the commands that `next` returns, until none is left or they have used
    * `maxBytes` of memory. It takes them one by one, because taking a command already updates the command's session.
    */
   applyEach?(
@@ -109,29 +109,25 @@ export interface ExtendedCluster extends LedCluster {
   /** The time in milliseconds since 1970 on which a majority of the members agrees. `undefined` without a majority or a `stamper`. */
   readonly wallTime?: number | undefined;
   readonly members?: LedMembers | undefined;
-  /** Asks for the next call as soon as the command of this call has been applied. */
+  /** Asks for an early next call: after the command of this call was applied, or at once if this call has returned already. */
   readonly callSoon?: () => void;
-  /** Asks for the next call at once, because a command has become ready. */
-  readonly wake?: () => void;
-  /** Makes a local read, with which a later call can be prepared. */
-  readonly read?: (query: never) => Promise<unknown>;
 }
 
 /** Lets a state machine tell the leader about the code of its member, outside of the log. Texts can be lost, repeated or late. */
 export interface Announcer {
   /** The text for `LedMember.announcement`. The node reads it in each turn. */
   readonly announcement: string;
-  /** `RaftNode.ready` waits for this. */
+  /** Whether the state machine is ready. `RaftNode.ready` waits for it. */
   readonly isReady: boolean;
   /** Says why the member is not ready, if that needs an operator. */
   readonly waitingFor: string | undefined;
   /** Says what a member that is not ready does meanwhile, such as `"checks its data"`. */
   readonly progress?: string | undefined;
-  /** Gets the text of `LedMember.answer`. */
+  /** Receives the text that the leader has passed to `LedMember.answer`. */
   onAnswer(text: string, member: AnnouncingMember): void;
 }
 
-/** The member of an `Announcer`. */
+/** The member on which an `Announcer` runs. */
 export interface AnnouncingMember {
   readonly logger: Logger;
   /** Resolves with the answer to a query. Rejects like `RaftNode.read`. */
@@ -142,13 +138,13 @@ export interface AnnouncingMember {
 export interface LedMember {
   readonly id: string;
   readonly name: string;
-  /** `undefined` if none has arrived in this term. */
+  /** The last announcement of the member, or `undefined` if none has arrived in this term. */
   readonly announcement: string | undefined;
   /** Whether it has not responded for four election timeouts. */
   readonly isSilent: boolean;
   /** Time in milliseconds for which it has not responded to this leader. */
   readonly silentMs: number;
-  /** `undefined` until it has introduced itself. */
+  /** The format version of the member, or `undefined` until it has introduced itself. */
   readonly formatVersion: number | undefined;
   /** Whether it is a voter that responds and has an intact state. */
   readonly canLead: boolean;
@@ -176,14 +172,14 @@ export interface LedMembers {
 export interface Supervised {
   /** Log index of the last entry that may have changed the state. */
   readonly changedAt: LogIndex;
-  /** Names a value that a snapshot would change, while the state has one. `snapshot` then throws `Unserializable`. */
-  readonly unserializable: string | undefined;
+  /** Says why the state cannot be saved: it is in `doubt`, or a snapshot would change one of its values. */
+  readonly snapshotObstacle: string | undefined;
   /** Called once, before all other methods of the state machine. */
   start(host: MachineHost): void;
   onTurn(now: number): void;
   /** Says why the state may be wrong, after an exception. The node then answers no call from it, and takes no snapshot. */
   readonly doubt: string | undefined;
-  /** Says how an operator can end the doubt. */
+  /** Tells an operator how to resolve the doubt. */
   readonly wayOut: string;
   /** Whether the node should replace the wrong state with that of its leader. */
   readonly wantsRepair: boolean;
@@ -195,21 +191,18 @@ export interface Supervised {
   readonly snapshotThrough: LogIndex;
   /** A snapshot should not replace the log up to this index early, because other code may still have to apply it. */
   readonly unsureThrough: LogIndex;
-  /** Whether a snapshot is expected to hold commands for long. */
-  readonly holdsLong: boolean;
-  /** Tells the leader whether this member waits for its turn to take a long snapshot. Returns whether it has the turn. */
-  askForTurn(isWaiting: boolean): boolean;
+  /** Returns whether a due snapshot would block commands for long, and must wait for its turn. If so, asks the leader for that turn. */
+  waitsForTurn(isDue: boolean): boolean;
   /** Returns a command that the leader appends ahead of all waiting ones. The next call comes after it was applied. */
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;
-  /** Runs if the node's option of this name returns nothing. */
+  /** Called if the node's option `whileLeading` returns no command. */
   whileLeading: LeaderTask;
 }
 
-/** The node of a `Supervised` state machine. */
+/** The services of the node for a `Supervised` state machine. */
 export interface MachineHost {
   readonly id: NodeId;
   readonly load?: MachineLoad;
-  readonly bounds: Readonly<Record<"longHoldMs" | "handOverRestMs", number>>;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly scratch: ScratchFile | undefined;
@@ -220,11 +213,11 @@ export interface MachineHost {
   leader(): NodeId | undefined;
   /** Returns the space in bytes that new data may still take, if the storage measures it. */
   roomBytes(): number | undefined;
-  /** Saves the last snapshot and the entries after it as a backup. Resolves with its place, or `undefined` if the storage keeps none. */
+  /** Saves the last snapshot and the entries after it as a backup. Resolves with its location, or `undefined` if the storage keeps none. */
   keepLog(): Promise<string | undefined>;
 }
 
-/** The work of a state machine on a large state. The state machine writes these fields, and the node reads them in each turn. */
+/** Describes slow work on a large state, such as a snapshot. The state machine writes these fields, and the node reads them in each turn. */
 export interface MachineLoad {
   /** Time in milliseconds for which a member with this state may block its event loop. The others wait that much longer for it. */
   graceMs: number;
@@ -232,6 +225,6 @@ export interface MachineLoad {
   isHolding: boolean;
   /** Number of values in the state, when they were last counted. */
   values?: number;
-  /** Set by the node. The state machine then abandons the work. */
+  /** Set by the node when it stops. The state machine then abandons the work. */
   isStopped: boolean;
 }
