@@ -335,6 +335,8 @@ function heal(simulation: Simulation, core: readonly number[]): void {
     // The bounds of this phase are for the usual options.
     process.keepsUsualOptions = true;
     if (process.hasOtherOptions) simulation.crash(process.slot);
+    // Each of these crashes can have damaged the state again.
+    process.healDisks();
     if (core.includes(process.slot)) simulation.start(process.slot);
     else simulation.crash(process.slot);
   }

@@ -126,3 +126,19 @@ test.each([
 
   expect([violation, simulation.excuses.used.damagedCopies]).toEqual([undefined, rescues]);
 });
+
+test("the restarts that begin the liveness phase damage no state", async () => {
+  const schedule = { ...SCHEDULE, stateOnDisk: { fragile: 2 } };
+  const put = { client: 0, type: "put", key: 0, deadlineMs: 500 } as const;
+  const operations = [600, 700, 800].map((atMs, id) => ({ ...put, id, atMs }));
+  const snapshot = { everyEntries: 2, keepEntries: 50 };
+  const simulation = new Simulation(kvApplication, { ...schedule, operations, snapshot }, {});
+
+  const { violation } = await simulation.run(() => {
+    for (const { incarnation } of simulation.processes)
+      Object.assign(incarnation ?? {}, { isHurt: true });
+    return runLiveness(simulation);
+  });
+
+  expect([violation, simulation.safety.messages.rotten.size]).toEqual([undefined, 0]);
+});
