@@ -4,6 +4,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
 import { HeldState } from "../../../src/raft/definition/held-state.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { copyOf, fromText, toText } from "../../../src/raft/definition/values.ts";
 
 /** Each step seems to take long, so it gets a turn of its own. */
@@ -176,4 +177,20 @@ test("records name the row, and ignore sharing and the order of fields", async (
     expect.stringContaining("state/b[7] "),
   ]);
   expect(await recordsOf(new Set([1, 2]))).not.toEqual(await recordsOf(new Set([2, 1])));
+});
+
+test("the size of the heap does not decide when a large state is checked, so a seed can be replayed", () => {
+  const value = { rows: Array.from({ length: 10_000 }, () => 0), odd: 0 as unknown };
+  let now = 0;
+  const clock = Object.assign(Object.create(systemClock) as Clock, { now: () => now });
+  const state = Object.assign(new HeldState(value), { host: { clock, logger: silentLogger } });
+  state.onApplied(1);
+  value.odd = () => 1;
+
+  now += 200;
+  state.onApplied(1);
+  expect(state.unserializable).toBeUndefined();
+
+  state.onTurn((now += 300));
+  expect(state.unserializable).toContain("state.odd");
 });
