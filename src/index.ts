@@ -1,27 +1,9 @@
-/** Exports of `quorate`: `replicate` for a state of your own, `embed` and `connect` for the store, and the definitions of modules, queues and workflows. */
+/** Exports of `quorate`: `embed` and `connect` for the store, and the definitions of modules, queues and workflows. */
 
-import { notInBundle } from "./raft/errors.ts";
-import type * as raft from "./raft/index.ts";
 import type * as changes from "./store/protocol/changes.ts";
 import type * as keys from "./store/protocol/keys.ts";
 import type * as results from "./store/protocol/results.ts";
 import type { PlainValue } from "./store/protocol/values.ts";
-
-// oxlint-disable-next-line no-underscore-dangle -- webpack defines this name in its bundles.
-declare const __webpack_require__: unknown;
-
-/** Starts a member for a state of your own. This is `replicate` of `quorate/raft`, which is loaded by the first call. */
-export const replicate = (async (options: raft.ReplicateOptions): Promise<unknown> => {
-  // As in `embed`, this condition keeps the native code of a member out of the bundle of a client.
-  if ((process as { turbopack?: boolean }).turbopack || typeof __webpack_require__ === "function") {
-    throw notInBundle("replicate");
-  } else {
-    return (await import("./raft/replicate/replica.ts")).startReplica(options);
-  }
-}) as typeof raft.replicate;
-
-/** Returns its argument, with the types that `replicate` would infer. This is `defineState` of `quorate/raft`, which a client need not load. */
-export const defineState = ((definition: object) => definition) as typeof raft.defineState;
 
 export type { CacheOptions, Cache } from "./store/client/cache.ts";
 export type { GetResult } from "./store/client/calls.ts";

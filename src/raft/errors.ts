@@ -218,12 +218,6 @@ export function cannotLoad(name: string, cause: unknown): RaftError {
   return new RaftError("RAFT_UNSUPPORTED", text, { cause });
 }
 
-/** Returns the error of a function that cannot load a member, because webpack or Turbopack has bundled it. */
-export function notInBundle(name: string): RaftError {
-  const text = `${name} does not work from within a bundle: leave quorate out of it, with serverExternalPackages: ["quorate"] in Next.js, externals in webpack, or --external quorate in ncc`;
-  return new RaftError("RAFT_UNSUPPORTED", text);
-}
-
 const PERMISSION_ADVICE =
   "Start the process without --permission: a data folder needs native addons and fsync, and Node's permission model has no option that allows fsync";
 

@@ -205,16 +205,6 @@ describe("the code that a program loads", () => {
     expect(parts).toEqual(["koffi", "native code", "library", "member"]);
   });
 
-  test("the main import has replicate, which loads its member", async () => {
-    const { parts } = await loadedBy(`
-      import { replicate } from "quorate";
-      const list = await replicate({ name: "test", initial: [], commands: { push: (all, n) => all.push(n) }, data: ${JSON.stringify(await temporaryFolder())} });
-      if ((await list.propose("push", 1)) !== 1) process.exit(1);
-      await list.close();`);
-
-    expect(parts).toEqual(["koffi", "native code", "library", "member", "store"]);
-  });
-
   test("a client that writes and reads loads no native code and no code of a member", async () => {
     const address = `127.0.0.1:${await freePorts()}`;
     const data = await temporaryFolder();

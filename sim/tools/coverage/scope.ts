@@ -77,7 +77,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
   "only runs after a broken invariant": `
     raft/core/assert: InvariantViolation, unreachable; store/state/store: broadcast, finish-call;`,
   "only checks options, or reports a wrong option or installation": `
-    raft/core/options: format; raft/errors: cannotLoad, notInBundle; raft/definition/definition: previous;
+    raft/core/options: format; raft/errors: cannotLoad; raft/definition/definition: previous;
     raft/node/node: close; raft/node/options: nameIn; raft/storage/checks: alreadyOpened;
     store/protocol/cron-fields: problemWith; store/protocol/indexes: tooManyValues;`,
   "only gives types, or completes an interface": `

@@ -191,7 +191,6 @@ test("both imports with replicate have the same Refusal and isRefusal, and a def
   const definition = { name: "empty", initial: {}, commands: {} };
 
   expect(main).toMatchObject({ Refusal, isRefusal });
-  expect(main.defineState(definition)).toBe(definition);
 });
 
 const tcp = (token: string): ClientLink => new TcpClientLink({ secret: token });
