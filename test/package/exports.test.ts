@@ -24,7 +24,7 @@ import { Raft, defaultRaftOptions } from "quorate/core";
 import { defineState, replicate } from "quorate/raft";
 import { connect, defineModule, isRaftError, table } from "quorate";
 import { kvStore } from "quorate/store/state-machine";
-import { Metrics, onEvent, storeCounters } from "quorate/integrations";
+import { Metrics, onEvent } from "quorate/integrations";
 import type { MonitoringEvents } from "quorate/integrations";
 import { simulate } from "quorate/sim";
 import type { SimulateOptions } from "quorate/sim";
@@ -74,7 +74,7 @@ export const encoded = (opened: OpenedStorage) => raft(opened).takeReady().write
 export const member = MemberClient.connect("a:1", { timeoutMs: undefined });
 export const backups = [member.backup(), readBackup("file")] as const;
 export const logs = [readLog("data", { from: undefined, limit: 1 }), verifyLog("data")] as const;
-export const metrics = new Metrics(storeCounters);
+export const metrics = new Metrics();
 export const stopListening = onEvent("quorate:job", ({ queue }) => queue.length);
 export const turn = (event: MonitoringEvents["quorate:turn"]) => event.role;
 export const message = decodeMessage(new Uint8Array());

@@ -79,7 +79,7 @@ function exportOf(checker: Checker, path: string, exported: Declared): Export {
   ];
   const parts = new Set(types.flatMap((type) => (type ? partsOf(checker, type) : [])));
   const docstring = symbol.getDocumentationComment(checker);
-  // The main import passes `replicate` on, as a constant with the type of that function.
+  // `quorate/integrations` has `Metrics` as a constant with the type of that class.
   const origin =
     symbol.flags & SymbolFlags.Variable && checker.getTypeOfSymbol(symbol)?.getSymbol();
   const { id } = origin && origin.name === symbol.name ? origin : symbol;

@@ -224,11 +224,8 @@ export class Metrics {
     "quorate:disconnect": ({ member, peer }) => this.#disconnects.add({ member, peer }),
   };
 
-  readonly #more: Pick<Metrics, "text" | "stop"> | undefined;
-
-  /** Starts counting. With the store, pass `storeCounters` of `quorate/integrations`. */
-  constructor(more?: () => Pick<Metrics, "text" | "stop">) {
-    this.#more = more?.();
+  /** Starts counting. */
+  constructor() {
     for (const [name, listener] of this.#entries) subscribe(name, listener);
   }
 
@@ -280,14 +277,12 @@ export class Metrics {
       this.#certificateEnd,
       this.#retries,
       this.#disconnects,
-      this.#more?.text() ?? "",
     ].join("");
   }
 
   /** Stops counting. */
   stop(): void {
     for (const [name, listener] of this.#entries) unsubscribe(name, listener);
-    this.#more?.stop();
   }
 
   #labelsOf(member: string): Labels {

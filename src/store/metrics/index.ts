@@ -1,12 +1,12 @@
 /** The metrics and the events that the store adds to those of Raft. */
 
-import { Metric, onEvent, type Metrics } from "../../raft/util/metrics.ts";
+import { Metric, Metrics as RaftMetrics, onEvent } from "../../raft/util/metrics.ts";
 import type { JobEvent } from "../client/jobs/attempt.ts";
 import type { CallCount } from "../protocol/events.ts";
 import { invalidRows } from "../protocol/rows.ts";
 
 export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";
-export { Metrics, onEvent } from "../../raft/util/metrics.ts";
+export { onEvent } from "../../raft/util/metrics.ts";
 export type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
 export type { CallCount } from "../protocol/events.ts";
 
@@ -24,32 +24,36 @@ const CALL_METRICS = [
   ["ms", "quorate_call_seconds_total", "Time for which the code of the calls has run."],
 ] as const;
 
-/** With `new Metrics(storeCounters)`, the metrics also count the calls of modules, invalid rows and the events of two-phase commit. */
-export function storeCounters(): Pick<Metrics, "text" | "stop"> {
-  const invalid = new Metric(
+/** `Metrics` of `quorate/raft`, which here also counts the calls of modules, invalid rows and the events of two-phase commit. */
+export const Metrics: typeof RaftMetrics = class extends RaftMetrics {
+  readonly #invalid = new Metric(
     "counter",
     "quorate_invalid_row_reads_total",
     "Reads of stored rows that do not fit their schema.",
   );
-  const twoPhase = new Metric(
+  readonly #twoPhase = new Metric(
     "counter",
     "quorate_two_phase_events_total",
     "Changes that the recovery of two-phase commit in this process has ended or had to leave, and failed calls.",
   );
-  const earlierReads = invalidRows.reads;
-  const calls = new Map<string, readonly CallCount[]>();
-  const stops = [
-    onEvent("quorate:calls", ({ member, counts }) => calls.set(member, counts)),
-    onEvent("quorate:two-phase", ({ name, type }) => twoPhase.add({ name, type })),
+  readonly #earlierReads = invalidRows.reads;
+  readonly #calls = new Map<string, readonly CallCount[]>();
+  readonly #stops = [
+    onEvent("quorate:calls", ({ member, counts }) => this.#calls.set(member, counts)),
+    onEvent("quorate:two-phase", ({ name, type }) => this.#twoPhase.add({ name, type })),
   ];
-  return {
-    text() {
-      invalid.set({}, invalidRows.reads - earlierReads);
-      return [...callMetrics(calls), invalid, twoPhase].join("");
-    },
-    stop: () => stops.forEach((stop) => stop()),
-  };
-}
+
+  override text(): string {
+    this.#invalid.set({}, invalidRows.reads - this.#earlierReads);
+    return [super.text(), ...callMetrics(this.#calls), this.#invalid, this.#twoPhase].join("");
+  }
+
+  override stop(): void {
+    super.stop();
+    for (const stop of this.#stops) stop();
+  }
+};
+export type Metrics = RaftMetrics;
 
 function callMetrics(calls: ReadonlyMap<string, readonly CallCount[]>): readonly Metric[] {
   return CALL_METRICS.map(([field, title, help]) => {

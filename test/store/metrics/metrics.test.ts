@@ -14,7 +14,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import { Metrics, storeCounters } from "../../../src/store/metrics/index.ts";
+import { Metrics } from "../../../src/store/metrics/index.ts";
 import { Histogram, Metric } from "../../../src/raft/util/metrics.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
@@ -55,7 +55,7 @@ test("counters and histograms have the text format of Prometheus", () => {
 });
 
 test("the metrics of members show elections, proposals, writes and snapshots", async () => {
-  const metrics = new Metrics(storeCounters);
+  const metrics = new Metrics();
   onTestFinished(() => metrics.stop());
   const cluster = await Cluster.start({ node: { snapshot: { everyEntries: 5 } } });
   const first = await cluster.leader();

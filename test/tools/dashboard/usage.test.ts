@@ -3,7 +3,7 @@
 import { expect, onTestFinished, test } from "vitest";
 import { defineModule, table } from "../../../src/index.ts";
 import { partsOf } from "../../../src/store/client/client.ts";
-import { Metrics, storeCounters } from "../../../src/store/metrics/index.ts";
+import { Metrics } from "../../../src/store/metrics/index.ts";
 import { listCalls, listSizes } from "../../../src/tools/dashboard/usage.ts";
 import { World } from "../../store/support/world.ts";
 
@@ -25,7 +25,7 @@ async function setUp() {
   const { clock } = world.cluster;
   const now = clock.now.bind(clock);
   clock.now = () => now() + busyMs;
-  const metrics = new Metrics(storeCounters);
+  const metrics = new Metrics();
   onTestFinished(async () => (metrics.stop(), void (await world.stop())));
   const leader = await world.cluster.leader();
   const db = world.client(leader.id);

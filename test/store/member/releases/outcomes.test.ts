@@ -6,7 +6,7 @@
 import { describe, expect, onTestFinished, test } from "vitest";
 import { z } from "zod";
 import { defineModule, table, type TableDefinition } from "../../../../src/index.ts";
-import { Metrics, storeCounters } from "../../../../src/store/metrics/index.ts";
+import { Metrics } from "../../../../src/store/metrics/index.ts";
 import { testCluster } from "../../../../src/store/testing/index.ts";
 import { steerRelease } from "../../../../src/tools/admin/index.ts";
 
@@ -71,7 +71,7 @@ describe.for([
     const [{ db, stored }, next, metrics] = [
       await open(),
       shopOf(table(schema)),
-      new Metrics(storeCounters),
+      new Metrics(),
     ];
     onTestFinished(() => metrics.stop());
     await db.deploy([next], { members });
