@@ -11,7 +11,7 @@ import type { AgreedTime } from "../../raft/interfaces/extension.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 import { isKey } from "../protocol/values.ts";
-import type { Times } from "../state/keys.ts";
+import type { Times } from "../state/budget.ts";
 import type { StoreState } from "../state/store.ts";
 import type { Scans } from "./scans.ts";
 

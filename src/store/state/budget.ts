@@ -22,7 +22,7 @@ export type Chore =
   | "finished"
   | `keys/${string}`;
 
-/** A cluster time, and the wall time of the same moment. */
+/** A cluster time, and the wall time of the same moment. A time that is unknown is -1. */
 export type Times = Readonly<Record<"time" | "wallTime", number>>;
 
 interface Spending {

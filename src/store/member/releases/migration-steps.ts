@@ -11,7 +11,7 @@ import { atLimit } from "../../../raft/util/bounds.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { tablesIn, type ModuleTable } from "../../protocol/define-module.ts";
-import type { AnswerOfMigrations } from "../../protocol/releases.ts";
+import { tableName, type AnswerOfMigrations } from "../../protocol/releases.ts";
 import type { GetAnswer, KeyEntry, RangeAnswer } from "../../protocol/results.ts";
 import { inspectRow, passedBy } from "../../protocol/rows.ts";
 import { endOfPrefix, lengthOf } from "../../protocol/values.ts";
@@ -189,5 +189,5 @@ function logEnd(pass: Pass, { logger }: ExtendedCluster): void {
 }
 
 function labelOf({ name, prefix }: Pass): string {
-  return `the migration "${name}" of ${prefix.slice(0, -1).replace("/", ".")}`;
+  return `the migration "${name}" of ${tableName(prefix)}`;
 }
