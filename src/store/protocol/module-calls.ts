@@ -136,6 +136,7 @@ export interface SharedResult {
   readonly results: readonly PartResult[];
 }
 
+/** @internal */
 export const moduleCommands = {
   /** Calls a command. The ids of its jobs begin with `id`, and they get its `trace`. If this entry reaches the log unchanged, its result is `AGAIN`. */
   call: command({

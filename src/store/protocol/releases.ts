@@ -92,6 +92,7 @@ const step = {
   kept: optional(arrayOf(anyText)),
 };
 
+/** @internal */
 export const releaseCommands = {
   /**
    * Activates a release, with its indexes and its new migrations. Has no effect unless the release `after` is active, or if the

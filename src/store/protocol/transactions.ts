@@ -26,7 +26,9 @@ const operations = { ...keyOperations, ...jobOperations };
 /** An operation that can be a part of a transaction. */
 export type TransactionOperation = CommandIn<typeof operations>;
 
+/** @internal */
 export const operationRule = commandIn(operations);
+/** @internal */
 export const operationList = arrayOf(operationRule, MAX_TRANSACTION_ITEMS);
 
 const branches = {
