@@ -4,12 +4,12 @@ import { execFile, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
 import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
-import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
 import { PACKAGE_FOLDER } from "../files.ts";
 import type { Job } from "../load/job.ts";
 import { placeAt, type Place } from "../long-line.ts";
 import type { Measured } from "../measured.ts";
+import { freeBasePort } from "../ports.ts";
 import { measureWith, type Leader, type Replicated } from "../system.ts";
 import { isLeader, untilReadable, writeToAny } from "./gateway.ts";
 

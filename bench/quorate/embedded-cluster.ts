@@ -2,11 +2,11 @@
 
 import { join } from "node:path";
 import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
-import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child } from "../child.ts";
 import { programPath } from "../files.ts";
 import { UNLIMITED_MS, type Job, type LargeStateJob, type LoadResult } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
+import { freeBasePort } from "../ports.ts";
 import { usageOf } from "../process-usage.ts";
 import { measureWith, measureWithAll, type Leader, type Replicated } from "../system.ts";
 import type { Build } from "./build.ts";

@@ -6,10 +6,10 @@ import { connect } from "node:net";
 import { setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
-import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
 import { Child, killServer, spawnServer } from "../child.ts";
 import type { Job } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
+import { freeBasePort } from "../ports.ts";
 import { measureWith, type System } from "../system.ts";
 import { Replies, requestOf } from "./replies.ts";
 

@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { MemberClient } from "../../src/raft/client/index.ts";
-import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../ports.ts";
 import { median } from "../statistics.ts";
 import { judge, measure, plots, type Sample } from "./report.ts";
 import { burst, check, checkEnd, fillCaches, round, startService, visit } from "./workload.ts";

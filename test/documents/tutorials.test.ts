@@ -18,7 +18,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { appendFileSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, test, vi } from "vitest";
-import { freeBasePort } from "../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../bench/ports.ts";
 import { LONG_TIMEOUT_MS, temporaryFolder } from "../tools/cli/support.ts";
 import { ROOT, Running } from "../support/example.ts";
 

@@ -28,7 +28,7 @@ export interface Condition<Value = StoredValue> {
   readonly expected: Expectation<Value>;
 }
 
-/** Reads a key at this position of the log. This is only useful in a transaction: a `GetQuery` does not need the log. */
+/** Reads a key at this position of the log. This is only useful in a transaction: the query `get` does not need the log. */
 interface GetOperation {
   readonly type: "get";
   readonly key: string;
@@ -232,12 +232,6 @@ export function expiryIn(options: Expiry | undefined): Expiry {
 /** Maximum value of `limit`. */
 export const MAX_RANGE_LIMIT = 1000;
 
-/** Reads a single key. */
-interface GetQuery {
-  readonly type: "get";
-  readonly key: string;
-}
-
 /** Reads the keys of a range, in the order of their UTF-16 code units. */
 export interface RangeQuery {
   readonly type: "range";
@@ -249,9 +243,6 @@ export interface RangeQuery {
   readonly limit: number;
   readonly reverse: boolean;
 }
-
-/** A query for a key or a range. */
-export type KeyQuery = GetQuery | RangeQuery;
 
 /** The rule for the start or end of a range. A bound need not be a valid key: it can be empty, or longer than a key. */
 const bound = optional(must<string>("a string without a lone surrogate", isWellFormed));

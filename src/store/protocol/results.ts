@@ -179,7 +179,7 @@ export interface KeyEntry<Value = StoredValue> extends VersionedValue<Value>, Li
   readonly key: string;
 }
 
-/** The answer to a `GetQuery`. */
+/** The answer to the query `get`. */
 export interface GetAnswer extends Lifetime {
   readonly type: "get";
   /** `undefined` if the key does not exist. */
@@ -194,5 +194,5 @@ export interface RangeAnswer {
   readonly more: boolean;
 }
 
-/** The answer to a `KeyQuery`. */
+/** The answer to a query for a key or a range. */
 export type KeyAnswer = GetAnswer | RangeAnswer;

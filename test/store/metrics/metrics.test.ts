@@ -11,7 +11,7 @@ import {
 } from "@opentelemetry/sdk-metrics";
 import { Counter } from "prom-client";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../../bench/ports.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { Metrics } from "../../../src/store/metrics/index.ts";

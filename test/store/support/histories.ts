@@ -3,7 +3,7 @@
 import * as fc from "fast-check";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { RangeAnswer } from "../../../src/store/protocol/results.ts";
-import type { Expectation, KeyOperation, KeyQuery } from "../../../src/store/protocol/keys.ts";
+import type { Expectation, KeyOperation, RangeQuery } from "../../../src/store/protocol/keys.ts";
 import type { TransactionCommand } from "../../../src/store/protocol/transactions.ts";
 import { toStored, type StoredValue } from "../../../src/store/protocol/values.ts";
 
@@ -89,7 +89,7 @@ const bound = fc.option(fc.oneof(key, fc.constantFrom("", "b\0", "\u{10ffff}")),
   nil: undefined,
 });
 
-export const range: fc.Arbitrary<Extract<KeyQuery, { type: "range" }>> = fc.record({
+export const range: fc.Arbitrary<RangeQuery> = fc.record({
   type: fc.constant("range" as const),
   start: bound,
   end: bound,

@@ -2,7 +2,7 @@
 
 import type { Moment } from "../../../src/store/state/moment.ts";
 import type { StoreResult } from "../../../src/store/protocol/commands.ts";
-import type { Expectation, KeyOperation, KeyQuery } from "../../../src/store/protocol/keys.ts";
+import type { Expectation, KeyOperation, RangeQuery } from "../../../src/store/protocol/keys.ts";
 import type {
   KeyAnswer,
   KeyOperationResult,
@@ -143,3 +143,6 @@ function same(left: StoredValue | undefined, right: StoredValue): boolean {
   }
   return JSON.stringify(left) === JSON.stringify(right);
 }
+
+/** A query for a key or a range. */
+export type KeyQuery = { readonly type: "get"; readonly key: string } | RangeQuery;

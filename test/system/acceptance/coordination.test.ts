@@ -9,7 +9,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import type { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { quorate, runningCluster, temporaryFolder, TIMING } from "../../tools/cli/support.ts";
+import { leaderAfter, quorate, runningCluster, temporaryFolder, TIMING } from "../../tools/cli/support.ts";
 import { seededRandom } from "../../support/random.ts";
 import { Applications } from "./applications.ts";
 import { FileServer } from "./file-server.ts";
@@ -107,9 +107,9 @@ async function disturb(world: World, { file, after, type, killsLeader }: Fault):
 
 /** Kills the leader of the cluster and starts it again when another member leads. */
 async function replaceLeader(cluster: LocalCluster): Promise<void> {
-  const { id, term } = await cluster.leaderAfter(0, LONG_TIMEOUT_MS);
+  const { id, term } = await leaderAfter(cluster, 0, LONG_TIMEOUT_MS);
   await cluster.member(id).kill();
-  await cluster.leaderAfter(term, LONG_TIMEOUT_MS);
+  await leaderAfter(cluster, term, LONG_TIMEOUT_MS);
   await cluster.launch(id);
 }
 

@@ -11,8 +11,8 @@ import { join } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
+import { freeBasePort } from "../../../bench/ports.ts";
 import type { Embedded } from "../../../src/index.ts";
-import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { start } from "../../store/embed/members.ts";
 import { freePorts, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 

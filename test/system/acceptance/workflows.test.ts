@@ -7,7 +7,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/index.ts";
 import { MemberClient } from "../../../src/raft/client/member-client.ts";
 import { overviewOf } from "../../../src/store/state/snapshot-records.ts";
-import { runningCluster, temporaryFolder, TIMING } from "../../tools/cli/support.ts";
+import { leaderAfter, runningCluster, temporaryFolder, TIMING } from "../../tools/cli/support.ts";
 import { Applications } from "./applications.ts";
 import { serve } from "./serve.ts";
 
@@ -68,9 +68,9 @@ test("150 workflows write once and see the same results, while workers and leade
     });
     workers.signal(application, round === 2 ? "SIGSTOP" : "SIGKILL");
     if (round % 2 === 1) {
-      const { id, term } = await cluster.leaderAfter(0, LONG_TIMEOUT_MS);
+      const { id, term } = await leaderAfter(cluster, 0, LONG_TIMEOUT_MS);
       await cluster.member(id).kill();
-      await cluster.leaderAfter(term, LONG_TIMEOUT_MS);
+      await leaderAfter(cluster, term, LONG_TIMEOUT_MS);
       await cluster.launch(id);
     }
     await orders;

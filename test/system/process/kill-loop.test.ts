@@ -12,7 +12,7 @@ import { afterEach, beforeEach, expect, test } from "vitest";
 import { MEMBER_IDS, type LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { connect, Workload } from "./workload.ts";
-import { LONG_TIMEOUT_MS, QUICK, runningCluster } from "../../tools/cli/support.ts";
+import { leaderAfter, LONG_TIMEOUT_MS, QUICK, runningCluster } from "../../tools/cli/support.ts";
 import { seed } from "../../support/seed.ts";
 
 /**
@@ -53,7 +53,7 @@ afterEach(async () => {
 }, 60_000);
 
 async function leaderOf(cluster: LocalCluster): Promise<string> {
-  return (await cluster.leaderAfter(0, LONG_TIMEOUT_MS)).id;
+  return (await leaderAfter(cluster, 0, LONG_TIMEOUT_MS)).id;
 }
 
 /** Deletes the data of the key-value store of a member, but not its log. */

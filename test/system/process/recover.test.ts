@@ -3,7 +3,8 @@
 
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort, MEMBER_IDS } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../../bench/ports.ts";
+import { MEMBER_IDS } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import {
   LONG_TIMEOUT_MS,

@@ -4,7 +4,7 @@
 import { cpSync, rmSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../../bench/ports.ts";
 import { connect, embed } from "../../../src/index.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../../bench/ports.ts";
 import {
   clusterArguments,
   Program,

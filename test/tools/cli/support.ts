@@ -11,13 +11,10 @@ import { setTimeout as delay } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { Command } from "commander";
 import { onTestFinished, vi } from "vitest";
+import { freeBasePort } from "../../../bench/ports.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import { describeFailure, exitCodeOf } from "../../../src/tools/cli/failures.ts";
-import {
-  freeBasePort,
-  LocalCluster,
-  MEMBER_IDS,
-} from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { LocalCluster, MEMBER_IDS, type Leadership } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { declareSettings, runNode } from "../../../src/tools/cli/commands/node.ts";
 import { runAndReport } from "../../../src/tools/cli/run.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
@@ -281,4 +278,15 @@ export async function occupy(port: number): Promise<void> {
     server.once("error", reject).listen(port, "127.0.0.1", resolve);
   });
   onTestFinished(() => new Promise((resolve) => server.close(() => resolve())));
+}
+
+/** Waits for a leader of a term above `term`. Rejects after `timeoutMs`. */
+export async function leaderAfter(cluster: LocalCluster, term: number, timeoutMs: number): Promise<Leadership> {
+  const signal = AbortSignal.timeout(timeoutMs);
+  while (cluster.leadership === undefined || cluster.leadership.term <= term) {
+    await once(cluster, "leader", { signal }).catch((cause: unknown) => {
+      throw new Error(`no leader was elected within ${timeoutMs} ms`, { cause });
+    });
+  }
+  return cluster.leadership;
 }

@@ -4,7 +4,7 @@
 import { cp, rename, rm } from "node:fs/promises";
 import { join } from "node:path";
 import { expect, test } from "vitest";
-import { freeBasePort } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../../bench/ports.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import {
   endpointsFrom,

@@ -9,6 +9,7 @@ import { isDeepStrictEqual } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { Client } from "../../../../src/store/client/client.ts";
 import { seededRandom } from "../../../support/random.ts";
+import { leaderAfter } from "../../../tools/cli/support.ts";
 import { Applications } from "../applications.ts";
 import { FileServer } from "../file-server.ts";
 import { serve } from "../serve.ts";
@@ -186,10 +187,10 @@ async function disturb(
     send("SIGCONT");
   };
   if (victim === "leader") {
-    const { id, term } = await cluster.leaderAfter(0, LONG_TIMEOUT_MS);
+    const { id, term } = await leaderAfter(cluster, 0, LONG_TIMEOUT_MS);
     const { pid = NaN } = cluster.member(id);
     await interrupt((name) => process.kill(pid, name));
-    await cluster.leaderAfter(term, LONG_TIMEOUT_MS);
+    await leaderAfter(cluster, term, LONG_TIMEOUT_MS);
     if (signal === "SIGKILL") await cluster.launch(id);
   } else if (victim === "server") {
     const server = servers[Math.floor(choice * servers.length)];

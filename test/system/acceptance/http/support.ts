@@ -4,7 +4,7 @@ import { spawn, spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { onTestFinished, vi } from "vitest";
-import { freeBasePort } from "../../../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../../../bench/ports.ts";
 import type { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import {

@@ -11,14 +11,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import type { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { postgresSource, twoPhase } from "../../../../src/store/two-phase/index.ts";
-import {
-  freePorts,
-  quorate,
-  runningCluster,
-  startMember,
-  temporaryFolder,
-  TIMING,
-} from "../../../tools/cli/support.ts";
+import { freePorts, leaderAfter, quorate, runningCluster, startMember, temporaryFolder, TIMING } from "../../../tools/cli/support.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { startPostgres, type PostgresServer } from "./server.ts";
 import { seed } from "../../../support/seed.ts";
@@ -196,12 +189,12 @@ const pause: Fault = async (coordinator) => {
 function faultsOf({ cluster, servers }: Bank, random: () => number): readonly (readonly Fault[])[] {
   const downtime = () => delay(longMs > 0 ? 2 * TIMEOUT_MS * random() ** 2 : 0);
   const killLeader: Fault = async (coordinator) => {
-    const { id, term } = await cluster.leaderAfter(0, LONG_TIMEOUT_MS);
+    const { id, term } = await leaderAfter(cluster, 0, LONG_TIMEOUT_MS);
     await cluster.member(id).kill();
     coordinator.resume();
     await downtime();
     await cluster.launch(id);
-    await cluster.leaderAfter(term, LONG_TIMEOUT_MS);
+    await leaderAfter(cluster, term, LONG_TIMEOUT_MS);
   };
   const killServers = servers.map((server): Fault => async (coordinator) => {
     await server.kill();

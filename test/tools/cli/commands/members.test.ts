@@ -2,7 +2,7 @@
 
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../../../bench/ports.ts";
 import { RaftClient } from "../../../../src/raft/client/client.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import type { ClientHost } from "../../../../src/raft/server/server.ts";
@@ -10,8 +10,8 @@ import type { RemoteStatus } from "../../../../src/raft/protocol/status.ts";
 import type { MemberStatus } from "../../../../src/raft/interfaces/members.ts";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
-import type { KeyQuery } from "../../../../src/store/protocol/keys.ts";
 import { TcpTransport } from "../../../../src/raft/transport/tcp.ts";
+import type { KeyQuery } from "../../../store/support/naive-store.ts";
 import {
   clusterArguments,
   endpointsFrom,

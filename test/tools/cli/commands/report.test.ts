@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { freeBasePort } from "../../../../src/tools/cli/local-cluster/cluster.ts";
+import { freeBasePort } from "../../../../bench/ports.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../../../src/raft/node/node.ts";
