@@ -6,6 +6,7 @@ import * as v from "valibot";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 import { defineModule, table, type StandardSchema } from "../../../src/index.ts";
+import { parkingFor } from "../../../src/store/client/jobs/attempt.ts";
 import {
   inspectRow,
   INVALID_ROW_ADVICE,
@@ -199,6 +200,27 @@ const read = (schema: unknown, data: unknown) =>
   readRow(typeOf(schema), "1", toStored(data), undefined);
 const write = (schema: unknown, data: unknown) =>
   fromStored(rowToStore(typeOf(schema), "t/1", data));
+
+const failing = { name: "m", run: () => JSON.parse("") as unknown };
+
+test.each([
+  ["does not fit its schema", () => read(z.number(), "1")],
+  [
+    "fails in a migration",
+    () => readRow({ ...typeOf(z.number()), migrations: [failing] }, "1", toStored(1), ""),
+  ],
+  [
+    "has passed an unknown migration",
+    () => readRow({ ...typeOf(z.number()), migrations: [] }, "1", toStored(1), "m"),
+  ],
+])("a worker sees from the text of an error that a row %s", async (_, run) => {
+  const { message } = (await Promise.resolve()
+    .then(run)
+    .catch((error: unknown) => error)) as Error;
+
+  expect(parkingFor("the job", new Error(message), false).isInvalidRow).toBe(true);
+  expect(parkingFor("the job", new Error("no such command"), false).isInvalidRow).toBe(false);
+});
 
 test.each([
   ["multiplies", z.number().transform((n) => 100 * n), 1],
