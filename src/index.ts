@@ -24,7 +24,6 @@ export type {
   DeleteDeadLettersResult,
   EmptyResult,
   Queue,
-  QueueStatus,
   RedriveResult,
   Topic,
   PublishOptions,
@@ -87,7 +86,7 @@ export type { MemberEvents } from "./store/embed/supervisor.ts";
 export type * from "./store/protocol/errors.ts";
 export { STORE_NAME } from "./store/protocol/commands.ts";
 export type { JobPriority } from "./store/protocol/job-operations.ts";
-export type { SubscriptionInfo } from "./store/protocol/jobs.ts";
+export type { QueueStatus, SubscriptionInfo } from "./store/protocol/jobs.ts";
 export type { JobState } from "./store/protocol/results.ts";
 export { MAX_KEY_TTL_MS } from "./store/protocol/keys.ts";
 export type { Expiry } from "./store/protocol/keys.ts";

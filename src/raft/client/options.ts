@@ -2,8 +2,8 @@
 
 import type { Term } from "../core/types.ts";
 import type { LeaderHint } from "../errors.ts";
-import { addressFrom } from "../util/address.ts";
 import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
+import { isReachable } from "../util/address.ts";
 import { systemRandom } from "../util/random.ts";
 import {
   anyFunction,
@@ -141,11 +141,7 @@ export type ClientSettings = {
 
 const addressesRule = listOf(
   "addresses",
-  // No server can be reached at port 0: a server that listens at port 0 gets another port from the system.
-  must(
-    "host:port with a port from 1 to 65535",
-    (value) => typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0,
-  ),
+  must("host:port with a port from 1 to 65535", isReachable),
 );
 
 const rules: Rules<keyof RaftClientOptions> = {

@@ -326,7 +326,7 @@ export class Machine {
     return message;
   }
 
-  #countFailure(problem: string, entry: AppliedCommand): Cause {
+  #countFailure(problem: string, entry: AppliedCommand): void {
     const [first, count, hash] = this.#exceptions;
     const { index } = this.#infoOf(entry);
     // The hash includes the time, so that an `acceptFailure` value does not match in another cluster.
@@ -336,7 +336,6 @@ export class Machine {
     const isOwn = wasShown === false && id === this.state.host?.id;
     this.#cause ??= { problem, tookIn: isOwn ? term : undefined };
     this.#cause.wasShown ||= wasShown === true;
-    return this.#cause;
   }
 
   /** Replaces a frozen root by a copy. Libraries such as immer freeze the state that they get, and no later command could change it. */

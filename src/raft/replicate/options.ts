@@ -29,7 +29,7 @@ import type { MemberOptions } from "../node/options.ts";
 import type { FileStorageOptions } from "../storage/file-storage.ts";
 import type { TcpTransportOptions } from "../transport/tcp.ts";
 import { memberCredentialRules } from "../transport/authentication.ts";
-import { addressFrom, isLoopback, parseAddress } from "../util/address.ts";
+import { isLoopback, isReachable, parseAddress } from "../util/address.ts";
 
 /** Options of the member in a service. All of them are optional. An option takes precedence over its environment variable. */
 export interface ServiceOptions
@@ -288,8 +288,4 @@ function ownId(peers: readonly Peer[]): string {
   const problem = found.length === 0 ? "no peer has" : "several peers have";
   const text = `${problem} the name or an address of this host (${name}): set id or QUORATE_ID to one of ${ids}`;
   throw rejection("RAFT_INVALID_OPTION", text);
-}
-
-function isReachable(value: unknown): boolean {
-  return typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0;
 }

@@ -24,7 +24,7 @@ import {
   PRIVATE_FILE,
   PRIVATE_FOLDER,
   rm,
-  syncFile,
+  syncAndClose,
   syncFolder,
 } from "../util/folders.ts";
 import { Database, isIntact, METADATA } from "./database.ts";
@@ -318,14 +318,6 @@ export class LevelFiles implements StateFiles {
 
 export function bytesIn(files: readonly FileSize[]): number {
   return files.reduce((sum, { size }) => sum + size, 0);
-}
-
-async function syncAndClose(file: FileHandle): Promise<void> {
-  try {
-    await syncFile(file);
-  } finally {
-    await file.close();
-  }
 }
 
 /** Gives a copy of another member's store to the log `storeId`, without that member's metadata. Rejects unless it has the complete state at `index`. */

@@ -36,6 +36,11 @@ export function parseAddress(text: string): Address {
   );
 }
 
+/** Returns whether `value` is an address that can be dialled. A server that listens at port 0 gets another port from the system. */
+export function isReachable(value: unknown): boolean {
+  return typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0;
+}
+
 /** Formats an address so that `parseAddress` can read it. */
 export function formatAddress({ host, port }: Address): string {
   return host.includes(":") ? `[${host}]:${port}` : `${host}:${port}`;

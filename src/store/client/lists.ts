@@ -8,6 +8,7 @@ import type { LeaseInfo } from "../protocol/leases.ts";
 import { nameRule, type LockEntry, type RequestId } from "../protocol/locks.ts";
 import type { ScheduleStatus, SkipReason } from "../protocol/schedules.ts";
 import type { StoreCalls } from "./calls.ts";
+import { dateOf } from "./jobs/lookups.ts";
 
 /** Options for a list. A long list is read in parts, at different moments. `timeoutMs` limits each part. */
 export interface ListOptions extends ReadOptions {
@@ -153,8 +154,4 @@ function listedSchedule(schedule: ScheduleStatus): ScheduleInfo {
   const { last, next, lastSkipped: skip } = schedule;
   const lastSkipped = skip && { at: new Date(skip.at), reason: skip.reason };
   return { ...schedule, last: dateOf(last), next: dateOf(next), lastSkipped };
-}
-
-function dateOf(time: number | undefined): Date | undefined {
-  return time === undefined ? undefined : new Date(time);
 }

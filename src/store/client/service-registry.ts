@@ -1,7 +1,7 @@
 /** The registry of services. Each instance has the key `_service/NAME/ADDRESS`, whose value is its load. */
 
 import { rejection } from "../../raft/errors.ts";
-import { addressFrom } from "../../raft/util/address.ts";
+import { isReachable } from "../../raft/util/address.ts";
 import {
   anyFunction,
   checkOptions,
@@ -241,5 +241,5 @@ function isLoad(value: unknown): value is number {
 }
 
 function isAddress(text: string): boolean {
-  return !text.includes("/") && (addressFrom(text)?.port ?? 0) > 0;
+  return !text.includes("/") && isReachable(text);
 }

@@ -7,13 +7,9 @@
  */
 
 import type { StateTable } from "../../raft/interfaces/tables.ts";
+import type { SizeInfo } from "../protocol/queries.ts";
 
-export interface Size {
-  readonly rows: number;
-  readonly bytes: number;
-  /** Whether the numbers come from samples. */
-  readonly isEstimate: boolean;
-}
+export type Size = Pick<SizeInfo, "rows" | "bytes" | "isEstimate">;
 
 /** The records from `start` up to `end`, without `end`. */
 export interface Measured<Value> extends Readonly<Record<"start" | "end", string>> {

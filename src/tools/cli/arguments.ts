@@ -6,9 +6,9 @@ import { Option, type Command } from "commander";
 import { valueFromJson, type PlainValue } from "../../index.ts";
 import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
-import { addressFrom } from "../../raft/util/address.ts";
 import { readMemberInfo } from "../../raft/replicate/member-info.ts";
 import { DEFAULT_FOLDER } from "../../raft/replicate/options.ts";
+import { isReachable } from "../../raft/util/address.ts";
 import { UsageError } from "./failures.ts";
 
 /** First port of a cluster that `start` runs, and of the endpoints that clients use by default. */
@@ -129,7 +129,7 @@ export function assertAbsent(path: string): void {
 export function peers(text: string): readonly { readonly id: string; readonly address: string }[] {
   return itemsOf(text).map((item) => {
     const [, id, address = ""] = /^([^=]+)=(.*)$/.exec(item) ?? [];
-    if (id !== undefined && (addressFrom(address)?.port ?? 0) > 0) return { id, address };
+    if (id !== undefined && isReachable(address)) return { id, address };
     const expected = "a list of id=host:port with ports from 1 to 65535";
     throw new UsageError(`--peers must be ${expected}, got ${JSON.stringify(item)}`);
   });
@@ -138,7 +138,7 @@ export function peers(text: string): readonly { readonly id: string; readonly ad
 /** Parses the addresses in `host:port,...`. `name` stands for them in the error. */
 export function addresses(name: string, text: string): readonly string[] {
   return itemsOf(text).map((item) => {
-    if ((addressFrom(item)?.port ?? 0) > 0) return item;
+    if (isReachable(item)) return item;
     throw new UsageError(
       `${name} must be host:port with a port from 1 to 65535, got ${JSON.stringify(item)}`,
     );

@@ -187,9 +187,7 @@ test.each<unknown>(["", "a\tb", "a\nb", "\ud800", "a".repeat(129), 5, undefined,
   },
 );
 
-test("both imports with replicate have the same Refusal and isRefusal, and a defineState", () => {
-  const definition = { name: "empty", initial: {}, commands: {} };
-
+test("quorate and quorate/raft have the same Refusal and isRefusal", () => {
   expect(main).toMatchObject({ Refusal, isRefusal });
 });
 

@@ -9,7 +9,13 @@ import { setTimeout as delay } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
 import type { LocalCluster } from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { leaderAfter, quorate, runningCluster, temporaryFolder, TIMING } from "../../tools/cli/support.ts";
+import {
+  leaderAfter,
+  quorate,
+  runningCluster,
+  temporaryFolder,
+  TIMING,
+} from "../../tools/cli/support.ts";
 import { seededRandom } from "../../support/random.ts";
 import { Applications } from "./applications.ts";
 import { FileServer } from "./file-server.ts";

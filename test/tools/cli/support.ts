@@ -14,7 +14,11 @@ import { onTestFinished, vi } from "vitest";
 import { freeBasePort } from "../../../bench/ports.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import { describeFailure, exitCodeOf } from "../../../src/tools/cli/failures.ts";
-import { LocalCluster, MEMBER_IDS, type Leadership } from "../../../src/tools/cli/local-cluster/cluster.ts";
+import {
+  LocalCluster,
+  MEMBER_IDS,
+  type Leadership,
+} from "../../../src/tools/cli/local-cluster/cluster.ts";
 import { declareSettings, runNode } from "../../../src/tools/cli/commands/node.ts";
 import { runAndReport } from "../../../src/tools/cli/run.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
@@ -281,7 +285,11 @@ export async function occupy(port: number): Promise<void> {
 }
 
 /** Waits for a leader of a term above `term`. Rejects after `timeoutMs`. */
-export async function leaderAfter(cluster: LocalCluster, term: number, timeoutMs: number): Promise<Leadership> {
+export async function leaderAfter(
+  cluster: LocalCluster,
+  term: number,
+  timeoutMs: number,
+): Promise<Leadership> {
   const signal = AbortSignal.timeout(timeoutMs);
   while (cluster.leadership === undefined || cluster.leadership.term <= term) {
     await once(cluster, "leader", { signal }).catch((cause: unknown) => {

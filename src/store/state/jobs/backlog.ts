@@ -1,13 +1,14 @@
 /** The jobs of all queues that do not run: they are delayed or parked, wait for another job with the same key, or can start. */
 
 import type { StateTable, Tables } from "../../../raft/interfaces/tables.ts";
+import type { JobContent } from "../../protocol/jobs.ts";
 import type { Budget } from "../budget.ts";
 import { appendTo, removeFrom, type Relink } from "../linked-records.ts";
 import { plainCodec } from "../record-codecs.ts";
 import type { DelayedJobs } from "./delayed.ts";
 import { ReadyJobs } from "./ready.ts";
 import { keyOfJob } from "./records.ts";
-import type { DueTime, Job, JobContent, JobRecords, Queue } from "./records.ts";
+import type { DueTime, Job, JobRecords, Queue } from "./records.ts";
 import type { JobPriority } from "../../protocol/job-operations.ts";
 import { hasStarted } from "../../protocol/journals.ts";
 

@@ -3,8 +3,13 @@
 import type { StateTable } from "../../../raft/interfaces/tables.ts";
 import { roughSizeOf } from "../../../raft/codec/msgpack.ts";
 import { MAX_WAITING, PRIORITIES } from "../../protocol/job-operations.ts";
-import type { EnqueueOperation, JobLimits, JobPriority } from "../../protocol/job-operations.ts";
-import { DEFAULT_SETTINGS, MAX_DEAD_LETTERS, STEP_RETRIES } from "../../protocol/jobs.ts";
+import type { EnqueueOperation, JobLimits } from "../../protocol/job-operations.ts";
+import {
+  DEFAULT_SETTINGS,
+  MAX_DEAD_LETTERS,
+  STEP_RETRIES,
+  type JobContent,
+} from "../../protocol/jobs.ts";
 import type {
   JobFailure,
   QueueCapacity,
@@ -18,7 +23,7 @@ import type { LinkedList, Links } from "../linked-records.ts";
 import { lengthOfAll, plainCodec } from "../record-codecs.ts";
 import type { Drafts, UndoableTables } from "../undoable-tables.ts";
 import { newPace, type Pace } from "./retries-and-rates.ts";
-import type { JobWaits, JournalHead, ParentLink } from "../../protocol/journals.ts";
+import type { JobWaits, JournalHead } from "../../protocol/journals.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 
 type Mutable<Value> = { -readonly [Name in keyof Value]: Value[Name] };
@@ -124,22 +129,6 @@ export interface Level extends Lane {
 }
 /** The ways to end a job from outside. Only the progress of a cancelled job is undone. */
 export type Withdrawal = "cancelled" | "deleted";
-
-/** The data and the options of a job, except for its time. */
-export interface JobContent {
-  readonly data: string;
-  readonly key: string | undefined;
-  readonly priority: JobPriority;
-  readonly group: string | undefined;
-  readonly nonce: string | undefined;
-  readonly limits: JobLimits | undefined;
-  /** The topic whose message has added the job. */
-  readonly topic: string | undefined;
-  readonly parent?: ParentLink | undefined;
-  readonly replace?: boolean | undefined;
-  /** See `traceRule`. A job without a context lacks the field, so that its record is no larger. */
-  trace?: string | undefined;
-}
 
 /** A job that is about to be added. */
 export type JobSource = Omit<EnqueueOperation, "type"> &

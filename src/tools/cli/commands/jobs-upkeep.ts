@@ -6,7 +6,7 @@ import type { Answer } from "../call.ts";
 import { counted, tableWithHeadings } from "../terminal.ts";
 
 /** The output of an action. If `isEmpty` is set, the command checks that the queue exists, and fails otherwise. */
-type Output = Answer & { readonly isEmpty?: boolean };
+export type Output = Answer & { readonly isEmpty?: boolean };
 
 export function addUpkeep(
   parent: Pick<Command, "command">,

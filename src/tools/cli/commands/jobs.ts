@@ -19,14 +19,8 @@ import { resumeJobs } from "../../admin/index.ts";
 import { asClient, dataFrom } from "../arguments.ts";
 import { call, type Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
-import { addUpkeep } from "./jobs-upkeep.ts";
+import { addUpkeep, type Output } from "./jobs-upkeep.ts";
 import { counted, durationOf, printError, tableWithHeadings } from "../terminal.ts";
-
-/** The output of a command. */
-interface Output extends Answer {
-  /** Whether nothing was found, perhaps because the queue does not exist. */
-  readonly isEmpty?: boolean;
-}
 
 /** Maximum number of queues that an error message names. */
 const MAX_NAMES = 20;

@@ -4,7 +4,7 @@ import type { Command } from "commander";
 import { RaftClient, type RemoteStatus } from "../../../raft/client/index.ts";
 import type { RaftError } from "../../../raft/errors.ts";
 import type { MemberChange, MembersChanged, MemberStatus } from "../../../index.ts";
-import { addressFrom } from "../../../raft/util/address.ts";
+import { isReachable } from "../../../raft/util/address.ts";
 import { asClient, clientSettings, type ClientFlags, type ClientSettings } from "../arguments.ts";
 import { call, type Answer } from "../call.ts";
 import { describeFailure, UsageError } from "../failures.ts";
@@ -129,7 +129,7 @@ async function samePlace(
 
 function memberFrom(text: string): { readonly id: string; readonly address: string } {
   const [, id, address = ""] = /^([^=]+)=(.*)$/.exec(text) ?? [];
-  if (id !== undefined && (addressFrom(address)?.port ?? 0) > 0) return { id, address };
+  if (id !== undefined && isReachable(address)) return { id, address };
   const expected = "ID=HOST:PORT with a port from 1 to 65535";
   throw new UsageError(`a new member must be ${expected}, got ${JSON.stringify(text)}`);
 }

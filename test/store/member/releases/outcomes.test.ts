@@ -68,11 +68,7 @@ describe.for([
     ["a removed field", User.omit({ plan: true }), { mail: "b" }],
     ["a wider enum", User.extend({ plan: z.enum(["free", "pro"]) }), { mail: "b", plan: "pro" }],
   ] as const)("stops at the rows of %s, and counts them @slow", async ([, schema, bob]) => {
-    const [{ db, stored }, next, metrics] = [
-      await open(),
-      shopOf(table(schema)),
-      new Metrics(),
-    ];
+    const [{ db, stored }, next, metrics] = [await open(), shopOf(table(schema)), new Metrics()];
     onTestFinished(() => metrics.stop());
     await db.deploy([next], { members });
     await db.use(next).touch("ann");

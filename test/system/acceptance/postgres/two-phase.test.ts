@@ -11,7 +11,15 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import type { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../../src/store/client/client.ts";
 import { postgresSource, twoPhase } from "../../../../src/store/two-phase/index.ts";
-import { freePorts, leaderAfter, quorate, runningCluster, startMember, temporaryFolder, TIMING } from "../../../tools/cli/support.ts";
+import {
+  freePorts,
+  leaderAfter,
+  quorate,
+  runningCluster,
+  startMember,
+  temporaryFolder,
+  TIMING,
+} from "../../../tools/cli/support.ts";
 import { seededRandom } from "../../../support/random.ts";
 import { startPostgres, type PostgresServer } from "./server.ts";
 import { seed } from "../../../support/seed.ts";
