@@ -430,12 +430,8 @@ export class ServedConnection<Query, Result, Answer>
     );
   }
 
-  get #maxOutstanding(): number {
-    return this.#options.maxOutstanding ?? this.#bounds.maxOutstanding;
-  }
-
   #refusal(): RaftError | undefined {
-    if (atLimit("maxOutstanding", this.#outstanding >= this.#maxOutstanding)) {
+    if (atLimit("maxOutstanding", this.#outstanding >= this.#bounds.maxOutstanding)) {
       return rejection(
         "RAFT_OVERLOADED",
         `this connection has ${this.#outstanding} unanswered requests`,
@@ -450,7 +446,8 @@ export class ServedConnection<Query, Result, Answer>
       this.#server.onError(response.error);
     this.#server.report();
     this.#outbox.add(response, bytes);
-    const isDeaf = this.#outbox.heldBack > CLOSE_FACTOR * this.#maxOutstanding + this.#maxWaited;
+    const isDeaf =
+      this.#outbox.heldBack > CLOSE_FACTOR * this.#bounds.maxOutstanding + this.#maxWaited;
     if (isDeaf && !this.#closed) this.#connection.close();
   }
 }

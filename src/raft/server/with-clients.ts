@@ -11,7 +11,6 @@ import {
   anyFunction,
   checkOptions,
   hasMethods,
-  integer,
   spreadGroup,
   stateMachineRule,
   throwIfInvalid,
@@ -28,12 +27,6 @@ import type { ExtendedMachine, Extension } from "../interfaces/extension.ts";
 export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep"> {
   /** The clock that the server uses for its timers and to batch responses. Default: the system clock. */
   readonly clock?: Clock | undefined;
-  /**
-   * Maximum number of unanswered requests per client connection. Default 1024.
-   *
-   * @internal
-   */
-  readonly maxOutstanding?: number | undefined;
 }
 
 /** Options for `withClients`. */
@@ -47,7 +40,6 @@ export interface WithClientsOptions<Query = unknown> extends ServerOptions {
 
 export const serverRules: Rules<keyof ServerOptions> = {
   clock: hasMethods(...clockMethods),
-  maxOutstanding: integer(1),
   tables: hasMethods("table", "snapshot", "restore"),
   ...sessionRules,
 };
@@ -135,7 +127,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
   extension?: ServerExtension<Result, Query>,
 ): StateMachineWithClients<Result, Query, Answer, Command> {
   const { serverOf, canWait, bounds = BOUNDS } = extension ?? {};
-  const { clock = systemClock, maxOutstanding, parseQuery, ...sessions } = options;
+  const { clock = systemClock, parseQuery, ...sessions } = options;
   const encode = extension === undefined ? encodeResult : encodeImmutable;
   if (extension !== undefined) Object.assign(stateMachine, { extension });
   const { checkingAnswer, isPrepared } = (stateMachine as ExtendedMachine).extension ?? {};
@@ -143,7 +135,6 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
   const limits = (): SessionLimits => sessionLimitsOf(sessions, bounds);
   const server = {
     clock,
-    maxOutstanding,
     bounds,
     timeline,
     parseQuery(value: unknown) {

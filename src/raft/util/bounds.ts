@@ -8,6 +8,7 @@ export const BOUNDS = {
   sessionTimeoutMs: 3_600_000,
   maxSessions: 10_000,
   maxResultsPerSession: 1024,
+  /** Maximum number of unanswered requests per connection. */
   maxOutstanding: 1024,
   /**
    * Maximum bytes of all large results that sessions keep: about 16 KiB for each of the 1024 results of one session. Results depend on

@@ -234,7 +234,7 @@ describe("the arguments of withClients", () => {
     ["stateMachine must be an object with the methods apply, query, snapshot", Counter, {}],
     ["the options must be an object, not null", new Counter(), null],
     ["maxSession is not an option", new Counter(), { maxSession: 5 }],
-    ["maxOutstanding must be a whole number", new Counter(), { maxOutstanding: 0 }],
+    ["sessionTimeoutMs must be a whole number", new Counter(), { sessionTimeoutMs: 0 }],
     ["tables must be an object with the methods", new Counter(), { tables: {} }],
     [
       "flush must store the metadata",

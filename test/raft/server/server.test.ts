@@ -343,7 +343,7 @@ test("a result that cannot be encoded closes the connection", async () => {
 });
 
 test("rule 70: requests beyond maxOutstanding are refused with RAFT_OVERLOADED and not applied", async () => {
-  const world = new World({ maxOutstanding: 2 });
+  const world = new World({ bounds: { ...BOUNDS, maxOutstanding: 2 } });
   world.receive(propose(1), propose(2), propose(3));
   expect(world.submitted).toHaveLength(2);
   expect(await world.responses()).toMatchObject([
@@ -398,7 +398,7 @@ test("requests are refused while the client does not read its responses, and acc
 });
 
 test("the connection is closed if the client keeps sending requests without reading any responses", async () => {
-  const world = new World({ maxOutstanding: 2 });
+  const world = new World({ bounds: { ...BOUNDS, maxOutstanding: 2 } });
   world.connection.isSlow = true;
   world.receive(propose(1));
   const [first] = world.submitted;

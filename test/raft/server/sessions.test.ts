@@ -501,7 +501,7 @@ describe("limits and options", () => {
         { clock: 5 },
         "clock must be an object with the methods now, wallTime, setTimer, defer, soon, not 5",
       ],
-      [{ maxOutstanding: 0 }, "maxOutstanding must be a whole number of at least 1, not 0"],
+      [{ sessionTimeoutMs: 0 }, "sessionTimeoutMs must be a whole number of at least 1, not 0"],
       [
         { maxSessions: Number.NaN },
         "maxSessions must be a whole number from 1 to 1048576, not NaN",

@@ -1,6 +1,7 @@
 import { getEventListeners } from "node:events";
 import { describe, expect, test } from "vitest";
 import { RaftError, rejection } from "../../../src/raft/errors.ts";
+import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { Client, partsOf } from "../../../src/store/client/client.ts";
@@ -944,7 +945,7 @@ describe("back-pressure", () => {
 
   test("all writes succeed even if the server accepts few requests or keeps few results @slow", async () => {
     for (const limits of [{ maxOutstanding: 4 }, { maxResultsPerSession: 4 }]) {
-      const { clock, client } = setUp({}, limits);
+      const { clock, client } = setUp({}, {}, { ...STORE_BOUNDS, ...limits });
       const calls = Array.from({ length: 40 }, () => client.increment("n"));
 
       const results = await outcome(clock, Promise.all(calls));

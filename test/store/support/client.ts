@@ -4,6 +4,7 @@ import type { RaftError } from "../../../src/raft/errors.ts";
 import type { RaftClientOptions } from "../../../src/raft/client/options.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import type { StoreOptions } from "../../../src/store/member/kv-store.ts";
+import type { StoreBounds } from "../../../src/store/protocol/bounds.ts";
 import { FakeCluster } from "./fake-cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
@@ -13,9 +14,13 @@ export interface Setup {
   readonly client: Client;
 }
 
-export function setUp(options: Partial<RaftClientOptions> = {}, store: StoreOptions = {}): Setup {
+export function setUp(
+  options: Partial<RaftClientOptions> = {},
+  store: StoreOptions = {},
+  bounds?: StoreBounds,
+): Setup {
   const clock = new ManualClock();
-  const cluster = new FakeCluster(clock, store);
+  const cluster = new FakeCluster(clock, store, bounds);
   const client = Client.connect({
     endpoints: ["n1:1", "n2:1", "n3:1"],
     link: cluster,

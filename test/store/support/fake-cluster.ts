@@ -14,8 +14,15 @@ import type {
   Connection,
   ConnectionHandler,
 } from "../../../src/raft/interfaces/transport.ts";
-import { kvStore, type StoreParts, type StoreOptions } from "../../../src/store/member/kv-store.ts";
+import {
+  kvStore,
+  storeOfBuild,
+  type StoreOptions,
+  type StoreParts,
+} from "../../../src/store/member/kv-store.ts";
 import { Reads } from "../../../src/raft/node/reads.ts";
+import type { StoreBounds } from "../../../src/store/protocol/bounds.ts";
+import { FORMAT_VERSION } from "../../../src/store/protocol/commands.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
 
 /** The reaction of the leader to a command or read. */
@@ -93,9 +100,9 @@ export class FakeCluster implements ClientLink {
   readonly #open = new Map<FakeConnection, string>();
   readonly #listeners: (() => void)[] = [];
 
-  constructor(clock: ManualClock, options: StoreOptions = {}) {
+  constructor(clock: ManualClock, options: StoreOptions = {}, bounds?: StoreBounds) {
     this.clock = clock;
-    this.store = kvStore({ clock, ...options });
+    this.store = storeOfBuild(FORMAT_VERSION, { clock, ...options }, bounds);
     this.leader = "n1";
   }
 
