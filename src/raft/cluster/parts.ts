@@ -1,8 +1,8 @@
-/** Creates the parts of a node, and passes messages, turns and the stop on to them. */
+/** Creates the parts of a node, and passes messages, turns and events on to them. */
 
 import type { Message } from "../core/message.ts";
 import type { RaftError } from "../errors.ts";
-import type { PeerMessage } from "../interfaces/transport.ts";
+import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { Announcements } from "./announcements.ts";
 import { Discovery } from "./discovery/discovery.ts";
 import { Space } from "./disk-space.ts";
@@ -13,7 +13,9 @@ import { WallClocks } from "./wall-clocks.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 
 /** The data that the bootstrapper and the verifier have stored before a restart. */
-type Stored = Pick<OpenedStorage, "bootstrap"> & { readonly metadata: Uint8Array | undefined };
+type Stored = Pick<OpenedStorage, "bootstrap"> & {
+  readonly metadata: ReadonlyMap<string, Uint8Array>;
+};
 
 /** A member without the option `discover` drops these messages. With it, they may arrive at any stage of a bootstrap. */
 const WITHOUT_DISCOVERY = { Presence: ignore, PresenceResponse: ignore, Invitation: ignore };
@@ -29,13 +31,13 @@ export class Parts {
   readonly #id: string;
   /** The parts in the order of their turns. */
   readonly #all: readonly Part[];
-  /** Each call of a client asks these parts. */
+  /** The parts that can keep the member from serving. They are listed apart, because each client call checks them. */
   readonly #waiting: readonly Part[];
   readonly #handlers: Partial<Handlers>;
 
   constructor(settings: PartSettings, node: Host, { bootstrap, metadata }: Stored) {
     const { discover, raft, transport } = settings;
-    const { members, snapshots, state } = node;
+    const { damage, members, snapshots, state } = node;
     this.#id = raft.id;
     this.clocks = new WallClocks(settings, node);
     this.bootstrapper = new Bootstrapper(settings, node, bootstrap);
@@ -57,6 +59,7 @@ export class Parts {
       discovery ?? {},
       space,
       snapshots,
+      damage,
       verifier,
     ];
     this.#waiting = this.#all.filter((part) => "waitingFor" in part);
@@ -87,6 +90,14 @@ export class Parts {
 
   onTurn(moment: Moment): void {
     for (const part of this.#all) if (part.moment === moment) part.onTurn?.();
+  }
+
+  onPeer(peer: PeerIdentity): void {
+    for (const part of this.#all) part.onPeer?.(peer);
+  }
+
+  notify(event: "onIdle" | "onReplacing" | "onReplaced"): void {
+    for (const part of this.#all) part[event]?.();
   }
 
   stop(error: RaftError): void {

@@ -130,6 +130,10 @@ export class Coordinator implements Supervised, Announcer {
     return this.#machine.state.unserializable;
   }
 
+  get snapshotObstacle(): string | undefined {
+    return this.doubt ?? this.unserializable;
+  }
+
   get doubt(): string | undefined {
     return this.#machine.cause?.problem;
   }
@@ -182,13 +186,12 @@ export class Coordinator implements Supervised, Announcer {
     return header.leader.term !== term || header.leader.id !== this.#host.id || cause !== undefined;
   }
 
-  get holdsLong(): boolean {
-    return atLimit("longHoldMs", this.#machine.state.expectedHoldMs > this.#host.bounds.longHoldMs);
-  }
-
-  askForTurn(isWaiting: boolean): boolean {
-    this.#isWaiting = isWaiting;
-    return this.#notice.turn === this.#host.id && this.#notice.from === this.#host.leader();
+  waitsForTurn(isDue: boolean): boolean {
+    const { bounds, state } = this.#machine;
+    this.#isWaiting = isDue && atLimit("longHoldMs", state.expectedHoldMs > bounds.longHoldMs);
+    const hasTurn =
+      this.#notice.turn === this.#host.id && this.#notice.from === this.#host.leader();
+    return this.#isWaiting && !hasTurn;
   }
 
   /** If this member's start completes a deployment, it is ready only after the switch, so that its first calls run on the new version. */
@@ -310,7 +313,7 @@ export class Coordinator implements Supervised, Announcer {
    * the followers go first. Then this leader hands over, and asks its successor for a turn. `SnapshotTaker` limits how long a member waits.
    */
   #nextTurn(all: Reporter[], members: LedMembers, { term, time }: LedCluster): NodeId | undefined {
-    const { id, bounds, logger } = this.#host;
+    const { id, logger } = this.#host;
     const quiet = this.#quiet?.term === term ? this.#quiet : { term, since: time };
     this.#quiet = undefined;
     for (const member of all) this.#recordHandOver(member);
@@ -328,7 +331,7 @@ export class Coordinator implements Supervised, Announcer {
       all.some(({ formatVersion = 0 }) => formatVersion > this.#machine.version);
     if (isOpen || !others.some(({ canLead }) => canLead)) return id;
     this.#quiet = quiet;
-    const restsUntil = (this.#handedOverAt ?? -Infinity) + bounds.handOverRestMs;
+    const restsUntil = (this.#handedOverAt ?? -Infinity) + this.#machine.bounds.handOverRestMs;
     if (time < quiet.since + QUIET_MS || atLimit("handOverRestMs", time < restsUntil))
       return undefined;
     // The member with the newest snapshot is the last one to need another.

@@ -45,6 +45,7 @@ export class LeaderTaskCaller {
     this.#calledAt = now;
     this.#calledInTerm = term;
     this.#wantsCallSoon = false;
+    let hasReturned = false;
     const command = this.#call({
       term,
       time: clusterTimeNow(raft.state, leadership),
@@ -52,13 +53,13 @@ export class LeaderTaskCaller {
       wallTime: parts.clocks.agreedTime(),
       logger: this.#settings.logger,
       members: parts.announcements.membersOf(leadership),
-      callSoon: () => void (this.#wantsCallSoon = true),
-      wake: () => {
+      callSoon: () => {
+        if (!hasReturned) return void (this.#wantsCallSoon = true);
         this.#calledAt = -Infinity;
         this.#driver.report({ type: "tick" });
       },
-      read: (query) => this.#driver.read(query, "local"),
     });
+    hasReturned = true;
     const payload = command && this.#prepared(command);
     if (payload === undefined) return;
     this.#isWaiting = true;
@@ -80,7 +81,7 @@ export class LeaderTaskCaller {
     }
   }
 
-  /** A rejected command must not stop the leader. After a switch that removes its name, it would stop one leader after the other. */
+  /** Only logs a rejected command. Otherwise a new version that removes the command would stop one leader after another. */
   #prepared(command: Uint8Array): Uint8Array | undefined {
     const { extension, logger } = this.#settings;
     try {

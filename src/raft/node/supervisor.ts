@@ -23,7 +23,7 @@ interface SupervisedNode<Result> {
 }
 
 export class Supervisor<Result> {
-  /** Explains why this member answers no clients, if a doubt has lasted. Until then, their calls wait. */
+  /** Explains why this member answers no clients, once a doubt has lasted for an election timeout. Until then, their calls wait. */
   suspension: string | undefined;
   readonly #settings: Settings;
   readonly #machine: Supervised;
@@ -41,12 +41,11 @@ export class Supervisor<Result> {
     this.#settings = settings;
     this.#machine = machine;
     this.#node = node;
-    const { load, bounds, clock, logger, storage } = settings;
+    const { load, clock, logger, storage } = settings;
     const { state } = node.raft;
     machine.start({
       id: settings.raft.id,
       load,
-      bounds,
       clock,
       logger,
       scratch: storage.openScratch?.(),
@@ -76,18 +75,22 @@ export class Supervisor<Result> {
     return leadership !== undefined && term === currentTerm && index > lastApplied;
   }
 
+  /** Makes the next decision due, because another member has sent news. */
+  decideSoon(): void {
+    this.#decideAt = -Infinity;
+  }
+
   /** Appends a decision if one is due. Returns whether the queued commands must wait for a later turn. */
   lead(now: number, mayDecide: boolean): boolean {
     const { raft, members, parts } = this.#node;
     const { leadership, lastApplied, currentTerm: term } = raft.state;
     if (leadership === undefined) return (this.#hasHeld = false);
-    // A leader that is being removed could not stay to be the witness of an exception.
+    // A leader that is being removed takes no commands, because it could not stay to confirm that one of them has thrown.
     const isLeaving = !has(configurationOf(raft.state).voters, this.#settings.raft.id);
     this.#hasHeld = this.#machine.holdsCommands(term) || this.#isDeciding || isLeaving;
-    const isDue = this.#hasHeld || parts.announcements.hasNews || now >= this.#decideAt;
+    const isDue = this.#hasHeld || now >= this.#decideAt;
     if (!mayDecide || !isDue || this.#isDeciding || lastApplied < leadership.firstIndex)
       return this.#hasHeld;
-    parts.announcements.hasNews = false;
     this.#decideAt = now + raft.state.options.heartbeatIntervalMs;
     const time = clusterTimeNow(raft.state, leadership);
     const cluster = { term, time, formatVersion: members.formatVersionOfAll(raft.state) };
@@ -110,7 +113,7 @@ export class Supervisor<Result> {
     return this.#hasHeld || this.isInDoubt;
   }
 
-  onRestoring(): void {
+  onReplacing(): void {
     this.#withheld = [];
   }
 

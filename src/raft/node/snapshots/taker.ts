@@ -6,14 +6,13 @@
 
 import type { Input } from "../../core/ready.ts";
 import type { Entry, LogIndex } from "../../core/types.ts";
-import { Unserializable } from "../../errors.ts";
+import { isRaftError, Unserializable } from "../../errors.ts";
 import type { DurableState, StateMachine } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
 import { snapshotId } from "../../cluster/first-snapshot.ts";
 import { isFull } from "../../cluster/disk-space.ts";
 import type { Settings, SnapshotPolicy } from "../options.ts";
 import { atLimit } from "../../util/bounds.ts";
-import { isRaftError } from "../../errors.ts";
 import { applyError } from "../failures.ts";
 import type { SnapshotHost } from "./host.ts";
 import { inChunks } from "../../interfaces/storage.ts";
@@ -140,7 +139,7 @@ export class SnapshotTaker {
    * Abandons the current snapshot, because a snapshot of the leader replaces the state. Errors of `snapshot` are
    * ignored then.
    */
-  onRestoring(): void {
+  onReplacing(): void {
     if (this.#taking !== undefined) this.#taking.isWanted = false;
   }
 
@@ -171,7 +170,7 @@ export class SnapshotTaker {
   /** Abandons the current snapshot, if there is one. */
   stop(): void {
     this.#stopped = true;
-    this.onRestoring();
+    this.onReplacing();
   }
 
   /** Counts applied entries. */
@@ -196,19 +195,14 @@ export class SnapshotTaker {
     return this.#hasTurn(isDue) || isUrgent ? this.#take(last, compactTo(this.#cut())) : undefined;
   }
 
-  /** Whether a snapshot is due, and need not wait for other members. This method alone bounds the wait, whatever the leader does. */
+  /** Whether a snapshot is due and may start now. A long one waits for its turn, but only up to the limits here, whatever the leader does. */
   #hasTurn(isDue: boolean): boolean {
     const { extension, bounds, raft } = this.#settings;
-    const { supervised } = extension;
-    if (supervised === undefined) return isDue;
-    const isWaiting = isDue && supervised.holdsLong;
-    const hasTurn = supervised.askForTurn(isWaiting);
-    if (!isWaiting) return isDue;
+    if (extension.supervised?.waitsForTurn(isDue) !== true) return isDue;
     const [{ now, leader }, { logBytes }] = [this.#node.state, this];
     const waiting = (this.#waiting ??= { since: now, logBytes, ledAt: now });
     if (leader !== undefined) waiting.ledAt = now;
     return (
-      hasTurn ||
       now >= waiting.ledAt + LEADERLESS_TIMEOUTS * raft.electionTimeoutMs ||
       atLimit("turnWaitMs", now >= waiting.since + bounds.turnWaitMs) ||
       atLimit("turnWaitBytes", logBytes >= waiting.logBytes + bounds.turnWaitBytes)
@@ -221,7 +215,7 @@ export class SnapshotTaker {
   #cut(): LogIndex {
     const { space } = this.#node.parts;
     const { supervised } = this.#settings.extension;
-    // Without the first entry, a new member gets the present state instead of the old commands.
+    // A definition always drops the first entry, so that a new member gets a snapshot and does not replay old commands.
     const usual = Math.max(this.#marks.cut(), supervised ? supervised.snapshotThrough || 1 : 0);
     if (!space.isMeasured) return usual;
     return Math.max(usual, Math.min(this.#marks.within(space.logBytes), space.slowestIndex));
@@ -264,11 +258,10 @@ export class SnapshotTaker {
 
   #isPossible(): boolean {
     if (this.#node.damage.halt !== undefined) return false;
-    // Each turn asks, also those that only answer reads.
+    // Returns early without new entries, because each turn calls this, even one that only answers reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    const { doubt, unserializable } = this.#settings.extension.supervised ?? {};
-    return (doubt ?? unserializable) === undefined;
+    return this.#settings.extension.supervised?.snapshotObstacle === undefined;
   }
 
   /** Whether a snapshot is due that waits for no other member: it is forced, the disk is short, or the state machine asks for it. */
@@ -279,7 +272,7 @@ export class SnapshotTaker {
     return snapshotThrough > index && this.#ageMs >= REST * this.#tookMs;
   }
 
-  /** Whether the members of a definition have agreed on a later state. After its snapshot, a restart with other code repeats only the last commands. */
+  /** Whether the members of a definition have agreed on a newer state. Saving it keeps a restart with other code from replaying those commands. */
   #isAgreed(): boolean {
     const { supervised } = this.#settings.extension;
     if (supervised === undefined) return false;
@@ -319,7 +312,7 @@ export class SnapshotTaker {
     this.#lackedRoom = false;
     this.isForced = false;
     const { stateMachine, storage, clock } = this.#settings;
-    const { space, verifier } = this.#node.parts;
+    const { space } = this.#node.parts;
     const id = snapshotId(index, this.#settings);
     const startedAt = clock.now();
     const taking = { isWanted: true };
@@ -327,7 +320,7 @@ export class SnapshotTaker {
     try {
       if (stateMachine.durable !== undefined) {
         this.#flushShare = this.#randomShare();
-        await (this.flushing = stateMachine.durable.flush(index, [verifier.metadata]));
+        await (this.flushing = this.#node.applier.flushAt(index));
         return taking.isWanted ? { type: "snapshotTaken", id, index, time, compactTo } : undefined;
       }
       let chunk = 0;
