@@ -34,7 +34,7 @@ export class SqliteState implements DurableState {
   readonly #folder: string;
   readonly #onFile: () => void;
   #file: SqliteFile | undefined;
-  #storeId = "";
+  #storageId = "";
   /** The subfolder that `current` names. */
   #current: string | undefined;
   #isForeign = false;
@@ -52,8 +52,8 @@ export class SqliteState implements DurableState {
   }
 
   /** Takes no lock, because the folder is inside that of the log, which the node has locked. */
-  async open(storeId: string): Promise<number> {
-    this.#storeId = storeId;
+  async open(storageId: string): Promise<number> {
+    this.#storageId = storageId;
     mkdirSync(this.#folder, { recursive: true });
     sync(dirname(this.#folder));
     const flushed = this.#openCurrent();
@@ -87,7 +87,7 @@ export class SqliteState implements DurableState {
     const [former, name] = [this.#current, subfolderOf(file)];
     if (name === former) return;
     const next = join(this.#folder, "next");
-    writeFileSync(next, `${name} ${this.#storeId}`);
+    writeFileSync(next, `${name} ${this.#storageId}`);
     for (const path of [next, join(this.#folder, name), this.#folder]) sync(path);
     renameSync(next, join(this.#folder, "current"));
     sync(this.#folder);
@@ -121,11 +121,11 @@ export class SqliteState implements DurableState {
   /** Returns nothing if the database is missing, damaged or belongs to another log. The node then restores it. */
   #openCurrent(): SqliteFile | undefined {
     const pointer = join(this.#folder, "current");
-    const [name, storeId] = existsSync(pointer) ? readFileSync(pointer, "utf8").split(" ") : [""];
+    const [name, storageId] = existsSync(pointer) ? readFileSync(pointer, "utf8").split(" ") : [""];
     const path = join(this.#folder, name, "data.db");
     if (!existsSync(path)) return undefined;
     // It may be the only copy, so it stays until the next flush.
-    if (storeId !== this.#storeId) {
+    if (storageId !== this.#storageId) {
       [this.#current, this.#isForeign] = [name, true];
       return undefined;
     }

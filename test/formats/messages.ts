@@ -90,7 +90,7 @@ const snapshot = {
   configuration: { index: 30, configuration },
 };
 const record = { clusterUid: "uid", attempt: 2, members: [n1, n2] };
-const verdict = { id: "n1", storeId: "a", reason: "why", checksum: "0f", records: 4, strikes: 2 };
+const verdict = { id: "n1", storageId: "a", reason: "why", checksum: "0f", records: 4, strikes: 2 };
 const differences = [{ table: "keys", first: "a", last: "b" }];
 const verification: Verification = {
   outcome: "different",
@@ -162,7 +162,7 @@ const query = encode({ type: "get", key: "k" });
 const leader = { id: "n2", address: "n2:1" };
 const member: Required<MemberStatus> = {
   id: "n1",
-  storeId: "a",
+  storageId: "a",
   address: "n1:1",
   learner: false,
   entriesBehind: 1,

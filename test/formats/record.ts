@@ -147,7 +147,7 @@ async function runMember(
 /** Adds the traces of two events that a single member never has: an entry that was replaced, and a restart of LevelDB, which writes a table file. */
 async function age(folder: string): Promise<void> {
   const storage = storageIn(folder);
-  const { state, storeId } = await storage.open(IDENTITY);
+  const { state, storageId } = await storage.open(IDENTITY);
   const [index, term, time] = [state.lastIndex + 1, state.hardState.currentTerm, state.lastTime];
   const nothing = {
     hardState: undefined,
@@ -161,7 +161,7 @@ async function age(folder: string): Promise<void> {
   await storage.write({ ...nothing, sequence: 2, truncateFrom: index });
   await storage.close();
   const { durable } = storeIn(folder).stateMachine;
-  await durable?.open(storeId);
+  await durable?.open(storageId);
   await durable?.close();
 }
 

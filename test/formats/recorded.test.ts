@@ -177,8 +177,8 @@ describe.each(versions)("the recording of %s", (version) => {
         await storage.close();
       });
 
-      const { state, storeId } = await storage.open(IDENTITY);
-      const index = (await stateMachine.durable?.open(storeId)) ?? 0;
+      const { state, storageId } = await storage.open(IDENTITY);
+      const index = (await stateMachine.durable?.open(storageId)) ?? 0;
       const backup = await backupOfStorage(storage, state, "", { machine: stateMachine, index });
       const restored = kvStore().stateMachine;
       await restoreBackup(restored, backup);

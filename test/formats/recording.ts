@@ -30,7 +30,7 @@ export const IDENTITY = {
   ...MEMBER,
   name: MEMBER.id,
   stateMachine: STORE_NAME,
-  newStoreId: "0".repeat(32),
+  newStorageId: "0".repeat(32),
 };
 export const SEGMENT_BYTES = 64 * 1024;
 

@@ -8,7 +8,7 @@ import { Journal, type JournalOptions } from "./journal.ts";
 export interface StateDisk {
   saved:
     | {
-        readonly storeId: string;
+        readonly storageId: string;
         readonly index: number;
         readonly commands: string[];
         readonly metadata?: ReadonlyMap<string, Uint8Array>;
@@ -37,16 +37,16 @@ export class DurableJournal extends Journal {
 
   constructor(disk: StateDisk, options: DurableOptions = {}) {
     super(options);
-    let storeId = "";
+    let storageId = "";
     const { readsFlushedState = false } = options;
     if (readsFlushedState)
       this.records = () => (this.#assertFlushed(), [["journal/all", this.commands.join()]]);
-    const own = () => (disk.saved?.storeId === storeId ? disk.saved : undefined);
+    const own = () => (disk.saved?.storageId === storageId ? disk.saved : undefined);
     this.durable = {
       hasForeignState: () => own() !== disk.saved,
       readsFlushedState,
       open: async (id) => {
-        storeId = id;
+        storageId = id;
         this.isOpen = true;
         this.commands.push(...(own()?.commands ?? []));
         return own()?.index ?? 0;
@@ -70,7 +70,7 @@ export class DurableJournal extends Journal {
           if (bytes === undefined) metadata.delete(key);
           else metadata.set(key, bytes);
         }
-        disk.saved = { storeId, index, commands, metadata };
+        disk.saved = { storageId, index, commands, metadata };
         await options.onFlush?.("is written", index);
       },
       close: async () => {

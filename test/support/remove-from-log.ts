@@ -14,7 +14,7 @@ export async function removeFromLog(
     clusterId: "quorate",
     name,
     stateMachine,
-    newStoreId: "",
+    newStorageId: "",
   });
   const last = state.configurations.at(-1)?.configuration;
   if (last === undefined) throw new Error("the log has no configuration");

@@ -249,7 +249,7 @@ function chooseCore(simulation: Simulation): readonly number[] {
 /** Whether no member waits for a coordinator that has lost its disk. An operator would have to delete all disks. */
 function canBootstrap(processes: readonly SimProcess[]): boolean {
   const disks = processes.map(({ disk }) => disk.durable);
-  const coordinator = disks[0]?.storeId.slice(0, 8);
+  const coordinator = disks[0]?.storageId.slice(0, 8);
   return disks.every(({ bootstrap }) => {
     const first = bootstrap?.members[0]?.id;
     return first === undefined || first.endsWith(`/${coordinator}`);

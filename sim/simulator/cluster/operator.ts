@@ -220,7 +220,7 @@ export class Operator {
     if (slot === undefined || node === undefined) return again(onRefused);
     this.ask(slot, node, change).then(
       (answer) => {
-        const left = answer.members.map(({ id, storeId }) => memberId(id, storeId));
+        const left = answer.members.map(({ id, storageId }) => memberId(id, storageId));
         for (const id of removed) if (!left.includes(id)) this.#destroy(id);
       },
       (error: unknown) => {
@@ -331,7 +331,7 @@ export class Operator {
   /** The id of the member whose disk a node has. */
   #idAt(slot: number): NodeId {
     const process = this.#world.processes[slot];
-    return memberId(process?.name ?? "", process?.memberDisk.durable.storeId ?? "");
+    return memberId(process?.name ?? "", process?.memberDisk.durable.storageId ?? "");
   }
 
   #slotOf(id: NodeId): number {

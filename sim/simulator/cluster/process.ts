@@ -502,11 +502,11 @@ async function bootstrapElsewhere(
   places: readonly Place[],
   stateMachine: string = UNNAMED,
 ): Promise<void> {
-  const storeId = "f".repeat(32);
-  const identity = { clusterId: "quorate", name, stateMachine, newStoreId: storeId };
+  const storageId = "f".repeat(32);
+  const identity = { clusterId: "quorate", name, stateMachine, newStorageId: storageId };
   await storage.open(identity);
   const voters = places.map((place) => ({
-    id: memberId(place.name, storeId),
+    id: memberId(place.name, storageId),
     address: place.address,
   }));
   const configuration = { clusterUid: `other-${name}`, voters, votersOutgoing: [], learners: [] };

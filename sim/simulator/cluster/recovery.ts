@@ -32,7 +32,7 @@ const ENTRIES_PER_MS = 1024;
 interface OpenedDisk extends Survivor, OfflineData {
   readonly view: NodeView;
   readonly process: SimProcess;
-  readonly storeId: string;
+  readonly storageId: string;
 }
 
 /** The beginning of a new cluster. */
@@ -74,9 +74,9 @@ async function rescue({
   storage,
   state,
   stateMachine: machine,
-  storeId,
+  storageId,
 }: OpenedDisk): Promise<CapturedState> {
-  const flushed = machine.durable && { machine, index: await machine.durable.open(storeId) };
+  const flushed = machine.durable && { machine, index: await machine.durable.open(storageId) };
   const { captured, chunks } = await readBackup(
     await backupOfStorage(storage, state, machine.name ?? UNNAMED, flushed),
   );
@@ -158,8 +158,8 @@ async function openDisks(world: FaultWorld, actor: Actor): Promise<readonly Open
     if (view === undefined || isDamaged || disk.durable.lastIndex === 0) continue;
     disk.heal();
     const data = process.offlineData(actor);
-    const { state, storeId } = await open(data.storage, name, data.stateMachine.name);
-    disks.push({ ...data, view, process, state, storeId, id: idOf(name, storeId) });
+    const { state, storageId } = await open(data.storage, name, data.stateMachine.name);
+    disks.push({ ...data, view, process, state, storageId, id: idOf(name, storageId) });
   }
   return disks;
 }
@@ -169,7 +169,7 @@ function open(
   name: string,
   stateMachine: string = UNNAMED,
 ): ReturnType<Storage["open"]> {
-  return storage.open({ clusterId: CLUSTER_ID, name, stateMachine, newStoreId: "0".repeat(32) });
+  return storage.open({ clusterId: CLUSTER_ID, name, stateMachine, newStorageId: "0".repeat(32) });
 }
 
 function chooseAmong(disks: readonly OpenedDisk[]): Choose {
@@ -206,7 +206,7 @@ async function bootstrap(
   await bootstrapFrom(storage, { clusterId: CLUSTER_ID, name, address }, captured, options);
 
   const { durable } = process.disk;
-  const firstMember = { slot, id: idOf(name, durable.storeId), durable };
+  const firstMember = { slot, id: idOf(name, durable.storageId), durable };
   if (!checkFirstMember(old, firstMember, { address, last: entries.at(-1), used })) return;
   world.network.loseAll();
   world.onNewCluster();

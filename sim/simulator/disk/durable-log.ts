@@ -20,7 +20,7 @@ interface DurableSegment {
   readonly content: Content;
   /** Start value for the checksums of its records. */
   readonly seed: number;
-  readonly storeId: string;
+  readonly storageId: string;
   /** Index after the last entry that was durable before its first record. */
   firstIndex: number;
 }
@@ -54,7 +54,7 @@ export class DurableLog {
     if (record?.number === this.#number) return undefined;
     if (record?.number !== this.#number + 1) return this.#readAll();
     this.#number = record.number;
-    this.state.storeId = segment.storeId;
+    this.state.storageId = segment.storageId;
     recordStart(segment, record);
     return this.state.apply(record.changes);
   }
@@ -88,7 +88,7 @@ export class DurableLog {
   #readAll(): DurableChange {
     const records = this.records();
     this.#number = records.at(-1)?.number ?? 0;
-    this.state.storeId = records[0]?.segment.storeId ?? "";
+    this.state.storageId = records[0]?.segment.storageId ?? "";
     for (const record of records) recordStart(record.segment, record);
     return this.state.replace(records.map(({ changes }) => changes));
   }
@@ -110,9 +110,9 @@ function segmentsIn(files: Names): readonly DurableSegment[] {
     if (!isSegment(name)) continue;
     const header = decodeHeader(content.disk);
     if (header === undefined) break;
-    const { storeId } = header;
+    const { storageId } = header;
     const seed = seedOf(content.disk);
-    segments.push({ name, content, seed, storeId, firstIndex: Infinity });
+    segments.push({ name, content, seed, storageId, firstIndex: Infinity });
   }
   return segments;
 }

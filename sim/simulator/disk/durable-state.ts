@@ -30,7 +30,7 @@ export class DurableState {
   compacted: EntryId = NOTHING.compacted;
   snapshot: SnapshotMark | undefined;
   /** `""` until a process has opened the disk. */
-  storeId: string = "";
+  storageId: string = "";
   /** The bootstrap record. */
   bootstrap: BootstrapRecord | undefined;
   /** The uids of the clusters whose configurations were ever on this disk. */

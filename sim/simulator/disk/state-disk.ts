@@ -118,9 +118,9 @@ export class StateDisk {
     const records = this.#records.copy();
     const [meta] = [...records.pages({ start: "meta/", end: "meta0", reverse: false })].flat();
     if (meta === undefined) return undefined;
-    const [, storeId] = arrayFrom(decode(meta[1].subarray(CHECKSUM_BYTES)));
+    const [, storageId] = arrayFrom(decode(meta[1].subarray(CHECKSUM_BYTES)));
     const tables = durableTables(storeOn(records), systemClock);
-    const index = (await tables.durable?.open(String(storeId))) ?? 0;
+    const index = (await tables.durable?.open(String(storageId))) ?? 0;
     const chunks: Uint8Array[] = [];
     for await (const chunk of tables.snapshot()) chunks.push(chunk);
     return { index, chunks };

@@ -95,7 +95,9 @@ export function checkMembersAnswered(
   if (request !== undefined && (change?.state !== "done" || textOf(change) !== askedText(request)))
     return report(`which does not complete the request (${askedText(request)})`);
   const listed = (isLearner: boolean): readonly NodeId[] =>
-    members.filter(({ learner }) => learner === isLearner).map((one) => `${one.id}/${one.storeId}`);
+    members
+      .filter(({ learner }) => learner === isLearner)
+      .map((one) => `${one.id}/${one.storageId}`);
   const problem =
     difference("voters", listed(false), idsOf(voters)) ??
     difference("learners", listed(true), idsOf(learners));

@@ -145,7 +145,7 @@ export class MessageChecks {
     const tables = verification.members.flatMap(({ differences }) => differences);
     if (tables.length > 0 && tables.every(({ table }) => table === MISREAD_TABLE)) return;
     const checked = verification.members.filter(({ checksum }) => checksum !== undefined);
-    const intact = checked.filter(({ id, storeId }) => !this.rotten.has(`${id}/${storeId}`));
+    const intact = checked.filter(({ id, storageId }) => !this.rotten.has(`${id}/${storageId}`));
     const isRot =
       intact.length < checked.length && new Set(intact.map(({ checksum }) => checksum)).size <= 1;
     if (isRot && verification.outcome !== "equal") return;

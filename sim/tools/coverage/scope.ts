@@ -101,7 +101,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/node/failures: keep; raft/node/node: get hasLostFiles; raft/node/snapshots/incoming: #receiveFiles;
     raft/node/snapshots/outgoing: snapshot, #read; raft/storage/log/snapshots: get sizes;
     raft/storage/log/storage: get diskUsage; raft/tables/database: betweenBatches, isIntact;
-    raft/tables/durable: format, isEmpty, storeId, betweenBatches, onDamage, #moveIn, #reopenEmpty;
+    raft/tables/durable: format, isEmpty, storageId, betweenBatches, onDamage, #moveIn, #reopenEmpty;
     raft/tables/durable: bytesIn, startsIn, catchUp, pathOf, keyOf; store/state/measure: spaceOf;`,
   "needs real time": `
     raft/interfaces/clock: setTimer, defer, soon; store/member/modules/time-limit: wasIdle, runWithTimeLimit;`,

@@ -41,11 +41,11 @@ export async function bootstrapFrom(
 ): Promise<void> {
   try {
     const { stateMachine } = captured;
-    const { storeId, state } = await storage.open({
+    const { storageId, state } = await storage.open({
       clusterId,
       name,
       stateMachine,
-      newStoreId: randomId(random),
+      newStorageId: randomId(random),
     });
     if (state.lastIndex > 0 || state.hardState.currentTerm > 0)
       throw new RaftError(
@@ -53,7 +53,7 @@ export async function bootstrapFrom(
         `the storage for the new cluster already has data of ${name}: use an empty one`,
       );
     const snapshot = firstSnapshot(
-      { id: idOf(name, storeId), address },
+      { id: idOf(name, storageId), address },
       captured,
       wallTime,
       random,

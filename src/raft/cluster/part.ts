@@ -84,7 +84,7 @@ export type ChangeInput = Input & { type: "changeMembers" | "cancelChange" };
 /** The options of a node that its parts need, with their defaults. */
 export interface PartSettings {
   readonly raft: RaftOptions;
-  /** Name of this member. `raft.id` is incomplete until the storage is open, because it contains the store id. */
+  /** Name of this member. `raft.id` is incomplete until the storage is open, because it contains the storage id. */
   readonly name: string;
   readonly address: string;
   /** The addresses in the option `members`, by name. Empty if this member joins a cluster. */

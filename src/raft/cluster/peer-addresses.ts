@@ -1,6 +1,6 @@
 /**
  * The other members: their names and addresses, and which peers are refused. The core knows a member by its id, which is the name
- * and the start of the store id. People and programs know it by its name.
+ * and the start of the storage id. People and programs know it by its name.
  */
 
 import { nameOf } from "../core/bootstrap.ts";
@@ -28,8 +28,8 @@ const REVISION = 1;
 const MAX_ANNOUNCED = 256;
 
 /** Returns the id of the member `name` with this store. */
-export function idOf(name: string, storeId: string): NodeId {
-  return `${name}/${storeId.slice(0, 8)}`;
+export function idOf(name: string, storageId: string): NodeId {
+  return `${name}/${storageId.slice(0, 8)}`;
 }
 
 /** This member. */
@@ -288,7 +288,7 @@ export class Members {
       const peer = peers.find((each) => each.id === id);
       return {
         id: nameOf(id),
-        storeId: id.slice(nameOf(id).length + 1),
+        storageId: id.slice(nameOf(id).length + 1),
         address: this.addressOf(id, configuration, peers) ?? address,
         learner: !isVoter(configuration, id),
         entriesBehind: peer?.entriesBehind,

@@ -36,7 +36,7 @@ export const verificationRule = namedFields({
   members: arrayOf(
     namedFields({
       id: anyText,
-      storeId: anyText,
+      storageId: anyText,
       result: anyText as Rule<"equal" | "differs" | "undecided" | "unchecked">,
       reason: maybeText,
       checksum: maybeText,

@@ -307,7 +307,7 @@ class History {
 
   async create(wrap: Wrap = (machine) => machine): Promise<Tested> {
     const machine = new Tested(wrap(this.#fixture.create()));
-    await machine.open(STORE_ID);
+    await machine.open(STORAGE_ID);
     this.#created.push(machine);
     return machine;
   }
@@ -394,7 +394,7 @@ async function* streamOf(bytes: Uint8Array, size: number): AsyncGenerator<Uint8A
   for (let start = 0; start < bytes.length; start += size) yield bytes.slice(start, start + size);
 }
 
-const STORE_ID = "0123456789abcdef0123456789abcdef";
+const STORAGE_ID = "0123456789abcdef0123456789abcdef";
 
 const DURABLE_TESTS: Tests<Subject> = {
   async "a new state is empty and has index 0"(subject) {
@@ -495,11 +495,11 @@ const DURABLE_TESTS: Tests<Subject> = {
     const snapshot = await collect(await expected.snapshot());
     const results = await applyEach(expected, repeated);
     for (const way of ["restart", "restore"]) {
-      const { machine } = await subject.open(`${STORE_ID}-${way}`, withClientSessions);
+      const { machine } = await subject.open(`${STORAGE_ID}-${way}`, withClientSessions);
       if (way === "restart") await applyEach(machine, first);
       else await machine.restore(streamOf(snapshot, 4096));
       await machine.flush(lastIndex);
-      const reopened = (await subject.open(`${STORE_ID}-${way}`, withClientSessions)).machine;
+      const reopened = (await subject.open(`${STORAGE_ID}-${way}`, withClientSessions)).machine;
       history.assertSameResults(
         await applyEach(reopened, repeated),
         results,
@@ -519,10 +519,10 @@ const DURABLE_TESTS: Tests<Subject> = {
     await machine.flush(subject.indexAt(subject.history.commands.length), [
       ["a", Uint8Array.of(1)],
     ]);
-    await subject.open(STORE_ID.toUpperCase());
+    await subject.open(STORAGE_ID.toUpperCase());
     const { index } = await subject.open();
     assert.notEqual(index, 0, "the state of another storage must be kept until the next flush");
-    const other = await subject.open(STORE_ID.toUpperCase());
+    const other = await subject.open(STORAGE_ID.toUpperCase());
     assert.equal(other.index, 0);
     assert.deepStrictEqual(await other.machine.metadata(), {}, "metadata of another storage");
     await subject.assertStateAt(other.machine, 0, "state of another storage");
@@ -564,14 +564,14 @@ class Subject {
 
   /** Closes the current state machine and opens another one. */
   async open(
-    storeId: string = STORE_ID,
+    storageId: string = STORAGE_ID,
     wrap: Wrap = (machine) => machine,
   ): Promise<{ readonly machine: Tested; readonly index: number }> {
     await this.close();
     const created = this.#place.create();
     assert.ok(created.durable, "the state machine must have the property `durable`");
     const machine = new Tested(wrap(created));
-    const index = await machine.open(storeId);
+    const index = await machine.open(storageId);
     this.#machine = machine;
     return { machine, index };
   }

@@ -60,7 +60,7 @@ const IDENTITY: StorageIdentity = {
   clusterId: "cluster",
   name: "a",
   stateMachine: "counter",
-  newStoreId: "store-a",
+  newStorageId: "store-a",
 };
 
 const RECORD: BootstrapRecord = {
@@ -79,8 +79,8 @@ const NEXT_RECORD: BootstrapRecord = {
 
 const LOG_TESTS: Tests<Run> = {
   async "new data holds an empty log without members"(run) {
-    const { state, storeId, bootstrap } = await run.open();
-    assert.equal(storeId, "store-a");
+    const { state, storageId, bootstrap } = await run.open();
+    assert.equal(storageId, "store-a");
     assert.equal(bootstrap, undefined);
     const empty = { currentTerm: 0, votedFor: undefined, commitIndex: 0, promiseMs: 0 };
     assert.deepEqual(state.hardState, empty);
@@ -91,10 +91,10 @@ const LOG_TESTS: Tests<Run> = {
     assert.deepEqual(state.configurations, [emptySnapshot.configuration]);
   },
 
-  async "the store id never changes"(run) {
+  async "the storage id never changes"(run) {
     await run.open();
-    const { storeId } = await run.again({ ...IDENTITY, newStoreId: "other" });
-    assert.equal(storeId, "store-a");
+    const { storageId } = await run.again({ ...IDENTITY, newStorageId: "other" });
+    assert.equal(storageId, "store-a");
   },
 
   async "data of another cluster, member or state machine is refused"(run) {

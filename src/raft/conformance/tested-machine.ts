@@ -20,8 +20,8 @@ export class Tested {
     this.#machine = machine;
   }
 
-  async open(storeId: string): Promise<LogIndex> {
-    return (this.#index = (await this.#machine.durable?.open(storeId)) ?? 0);
+  async open(storageId: string): Promise<LogIndex> {
+    return (this.#index = (await this.#machine.durable?.open(storageId)) ?? 0);
   }
 
   async close(): Promise<void> {

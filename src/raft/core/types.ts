@@ -8,7 +8,7 @@
 
 /**
  * Identifies a member and its disk: 1 to 128 characters, never used again for another disk. Nodes use the member's name, a slash and the
- * start of the store id, for example `n1/6f2a91c0`. The core treats the id as opaque.
+ * start of the storage id, for example `n1/6f2a91c0`. The core treats the id as opaque.
  */
 export type NodeId = string;
 

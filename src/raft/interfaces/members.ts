@@ -7,8 +7,8 @@ import type { SpaceLevel } from "./storage.ts";
 export interface MemberStatus {
   /** The name of the member. */
   readonly id: string;
-  /** The first characters of the member's store id. The store id changes when the member gets a new disk. */
-  readonly storeId: string;
+  /** The first characters of the member's storage id. The storage id changes when the member gets a new disk. */
+  readonly storageId: string;
   readonly address: string;
   /** Whether the member receives the log, but does not vote. */
   readonly learner: boolean;

@@ -9,19 +9,19 @@ import type { Backup } from "./state-machine.ts";
  */
 export interface StorageIdentity {
   readonly clusterId: string;
-  /** The name of the member, without its store id. */
+  /** The name of the member, without its storage id. */
   readonly name: string;
   /** The name of the state machine whose commands and snapshots the storage contains. */
   readonly stateMachine: string;
-  /** 128 random bits as 32 hexadecimal digits. The first `open` stores them as the store id; later ones ignore them. */
-  readonly newStoreId: string;
+  /** 128 random bits as 32 hexadecimal digits. The first `open` stores them as the storage id; later ones ignore them. */
+  readonly newStorageId: string;
 }
 
 /** Content of an opened storage. */
 export interface OpenedStorage {
   /** The state found in the storage. A new storage has an empty log, term 0 and `emptySnapshot`. */
   readonly state: StoredState;
-  readonly storeId: string;
+  readonly storageId: string;
   /** The last record that `recordBootstrap` has stored. */
   readonly bootstrap: BootstrapRecord | undefined;
 }

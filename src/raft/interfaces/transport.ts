@@ -103,7 +103,7 @@ export interface ClockReport extends Omit<ClockQuestion, "type"> {
 
 /**
  * Carries the state of a member while a cluster is being bootstrapped (see `core/bootstrap.ts`). It serves as both request and answer. Only in
- * this message can `to` be a name without a store id, because the members do not know each other's store ids yet.
+ * this message can `to` be a name without a storage id, because the members do not know each other's storage ids yet.
  */
 export interface BootstrapMessage {
   readonly type: "Bootstrap";
@@ -218,7 +218,7 @@ export type PeerMessage =
 export interface PeerIdentity {
   /** The name that people use, for example `n1`. A TLS certificate of a member contains it. */
   readonly name: string;
-  /** The member's name and the start of its store id, for example `n1/6f2a91c0`. The id changes when the member gets a new disk. */
+  /** The member's name and the start of its storage id, for example `n1/6f2a91c0`. The id changes when the member gets a new disk. */
   readonly nodeId: NodeId;
   /** The cluster that the member belongs to, or `""` if it belongs to none yet. */
   readonly clusterUid: string;
@@ -234,7 +234,7 @@ export interface PeerIdentity {
 
 /** A member to which the transport keeps a connection. */
 export interface Peer {
-  /** The name without a store id. It is unique in the list. */
+  /** The name without a storage id. It is unique in the list. */
   readonly name: string;
   /** One or more addresses in the form `host:port`. The transport tries them in turn, starting with the first. */
   readonly addresses: readonly string[];
@@ -400,14 +400,14 @@ export interface Transport {
   start(context: TransportContext, handler: TransportHandler): Promise<void>;
   /**
    * Replaces the list of peers: connects to new ones, disconnects those that are no longer in it, and uses changed addresses for the next
-   * attempt to connect. The list never contains this member, but it can contain a member with the same name and another store id.
+   * attempt to connect. The list never contains this member, but it can contain a member with the same name and another storage id.
    */
   setPeers(peers: readonly Peer[]): void;
   /**
    * Sends a message. Never throws or blocks: a message that cannot be queued is lost, as on any network, and so is a message
    * to this member itself.
    *
-   * The message reaches only the member with the id in `to`, never a member with the same name and another store id. If `to` is only a
+   * The message reaches only the member with the id in `to`, never a member with the same name and another storage id. If `to` is only a
    * name, the message reaches the listed peer with that name.
    *
    * Must be able to carry 8 MiB of entries in one message, whatever their number, or 128 KiB of a snapshot. Must also reach a peer that is

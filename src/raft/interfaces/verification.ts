@@ -28,8 +28,8 @@ export interface Verification {
 export interface MemberVerdict {
   /** The name of the member. */
   readonly id: string;
-  /** The first characters of the member's store id. */
-  readonly storeId: string;
+  /** The first characters of the member's storage id. */
+  readonly storageId: string;
   /** Whether the member has the same state as a majority of the voters. `"undecided"` means that no majority has the same state. */
   readonly result: "equal" | "differs" | "undecided" | "unchecked";
   /** The reason why the member was not checked, for example that it is slow or absent. */

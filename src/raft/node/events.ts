@@ -165,7 +165,7 @@ export class Events {
 /** Returns the same text for the same members with the same roles and addresses. */
 function textOf(members: readonly MemberStatus[]): string {
   return members
-    .map(({ id, storeId, address, learner }) => JSON.stringify([id, storeId, address, learner]))
+    .map(({ id, storageId, address, learner }) => JSON.stringify([id, storageId, address, learner]))
     .toSorted()
     .join();
 }

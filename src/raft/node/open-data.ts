@@ -26,21 +26,21 @@ export async function openData({
   extension,
   clusterId,
   name,
-  newStoreId,
+  newStorageId,
   stateMachineName,
   addresses,
 }: Settings): Promise<OpenedMember> {
   // If this rejects, do not close the storage: another node may be using it.
   const opened = await storage
-    .open({ clusterId, name, stateMachine: stateMachineName, newStoreId })
+    .open({ clusterId, name, stateMachine: stateMachineName, newStorageId })
     .catch((error: unknown) => Promise.reject(storageError(error)));
   const { durable } = stateMachine;
   if (durable === undefined) return { ...opened, stateIndex: 0, metadata: new Map() };
   let stateIndex: LogIndex | undefined;
   try {
-    stateIndex = await durable.open(opened.storeId);
+    stateIndex = await durable.open(opened.storageId);
     const members = membersOf(activeConfiguration(opened.state.configurations));
-    const hasOthers = members.some(({ id }) => id !== idOf(name, opened.storeId));
+    const hasOthers = members.some(({ id }) => id !== idOf(name, opened.storageId));
     if (members.length > 0 ? !hasOthers : addresses.size === 1)
       refuseForeignState({ stateMachine });
     await extension.files?.dropOthers(opened.state.snapshot.id);

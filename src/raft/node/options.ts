@@ -155,7 +155,7 @@ export interface Settings<
 > extends PartSettings {
   readonly stateMachine: ExtendedMachine<Result, Query, Answer>;
   readonly clusterId: string;
-  readonly newStoreId: string;
+  readonly newStorageId: string;
   readonly whileLeading: LeaderTask;
   readonly snapshot: SnapshotPolicy;
   readonly limits: NodeLimits;
@@ -288,7 +288,7 @@ export function settingsOf<Result, Query, Answer>(
   const random = typeof options.random === "function" ? options.random : systemRandom;
   const raft: RaftOptions = {
     ...withDefaults({ ...tuning, ...timing }, defaultRaftOptions),
-    // The store id follows when the storage is open.
+    // The storage id follows when the storage is open.
     id: `${typeof id === "string" ? id : ""}/`,
     seed: Math.floor(random() * 2 ** 32),
   };
@@ -322,7 +322,7 @@ export function settingsOf<Result, Query, Answer>(
     ephemeralDisk: options.ephemeralDisk ?? false,
     clusterId,
     extension: (options.stateMachine as ExtendedMachine).extension ?? {},
-    newStoreId: randomId(random),
+    newStorageId: randomId(random),
     stateMachine: options.stateMachine,
     stateMachineName: options.stateMachine.name ?? UNNAMED,
     formatVersion: options.stateMachine.formatVersion ?? 1,

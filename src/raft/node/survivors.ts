@@ -30,7 +30,7 @@ export interface LogEnd {
 
 /** The opened storage of a member that has survived the loss of its cluster. */
 export interface Survivor {
-  /** The id of its member, which contains the name and the start of the store id. */
+  /** The id of its member, which contains the name and the start of the storage id. */
   readonly id: string;
   readonly state: StoredState;
 }

@@ -90,7 +90,7 @@ const spaceRule = Object.assign(optional(oneOf(...SPACE_LEVELS)), {
 const membersRule = arrayOf(
   namedFields({
     id: anyText,
-    storeId: anyText,
+    storageId: anyText,
     address: anyText,
     learner: trueOrFalse,
     entriesBehind: optional(natural),

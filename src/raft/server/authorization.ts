@@ -115,7 +115,7 @@ export class Guard {
   visibleMembers(members: readonly MemberStatus[]): readonly MemberStatus[] {
     if (!this.#isApplication) return members;
     const hidden = {
-      storeId: "",
+      storageId: "",
       entriesBehind: undefined,
       lastHeardMs: undefined,
       stalled: false,

@@ -87,7 +87,7 @@ class KeyValueStorage implements Storage {
     try {
       await this.#change(() => this.#load(identity));
       const state = await this.#log.storedState((range) => this.readEntries(range));
-      return { state, storeId: this.#owner.newStoreId, bootstrap: this.#log.bootstrap };
+      return { state, storageId: this.#owner.newStorageId, bootstrap: this.#log.bootstrap };
     } catch (error) {
       await this.close().catch(() => undefined);
       throw error;

@@ -2,7 +2,7 @@
  * The database of durable tables: the layout of its keys, and the chain of batches that shows whether it is complete.
  *
  * ```
- *   meta/0000007                           the log index, the store id of the log, and the current generation
+ *   meta/0000007                           the log index, the storage id of the log, and the current generation
  *   data/0000003/accounts/alice            the key `alice` of the table `accounts`, in generation 3
  *   data/0000003/~accounts/alice           a staged change of this key; an empty record deletes it
  *   data/0000003/~~metadata/verification   metadata of the node, which is not a part of the state
@@ -41,7 +41,7 @@ const PREFIX_BYTES = dataPath(0).length;
 
 /** The content of the `meta` record. */
 export interface Meta {
-  readonly storeId: string;
+  readonly storageId: string;
   readonly index: LogIndex;
   readonly generation: number;
   /** Whether the staged changes are a part of the state. */
@@ -51,7 +51,7 @@ export interface Meta {
 export class Database {
   readonly store: TableStore;
   /** The last `meta` record and its number. */
-  meta: Meta = { storeId: "", index: 0, generation: 0 };
+  meta: Meta = { storageId: "", index: 0, generation: 0 };
   number = 0;
   /** The generation that is being read. After a restore it is newer than that in `meta`, until the next flush. */
   generation = 0;
@@ -73,10 +73,10 @@ export class Database {
     return dataPath(this.generation);
   }
 
-  /** Opens the store as an empty one for the log `storeId`. */
-  async openNew(storeId: string): Promise<void> {
+  /** Opens the store as an empty one for the log `storageId`. */
+  async openNew(storageId: string): Promise<void> {
     await this.store.open({ isNew: true });
-    this.meta = { storeId, index: 0, generation: 0 };
+    this.meta = { storageId, index: 0, generation: 0 };
     this.number = 0;
     this.writing = Promise.resolve();
     this.damage = undefined;
@@ -99,7 +99,7 @@ export class Database {
     const content = await readingSnapshot(
       Promise.resolve().then(() => arrayFrom(decode(unseal(path, bytes)))),
     );
-    const [version, storeId, number, generation, index, moving] = content;
+    const [version, storageId, number, generation, index, moving] = content;
     // Throw instead of returning `false`, because the caller would then discard the data.
     if (version !== VERSION) {
       const text = `the tables have version ${String(version)} of their format, expected version ${VERSION}`;
@@ -108,11 +108,11 @@ export class Database {
         `${text}: start the version that has written them`,
       );
     }
-    if (typeof storeId !== "string" || path !== metaPath(naturalFrom(number))) return false;
+    if (typeof storageId !== "string" || path !== metaPath(naturalFrom(number))) return false;
     this.number = naturalFrom(number);
     const isMoving = moving === true;
     this.generation = naturalFrom(generation);
-    this.meta = { storeId, index: naturalFrom(index), generation: this.generation, isMoving };
+    this.meta = { storageId, index: naturalFrom(index), generation: this.generation, isMoving };
     return true;
   }
 
@@ -128,8 +128,8 @@ export class Database {
       const meta = given ?? this.meta;
       const number = this.number + 1;
       const path = metaPath(number);
-      const { storeId, generation, index, isMoving } = meta;
-      const content = encode([VERSION, storeId, number, generation, index, isMoving]);
+      const { storageId, generation, index, isMoving } = meta;
+      const content = encode([VERSION, storageId, number, generation, index, isMoving]);
       const replaced: readonly TableChange[] = [
         ...this.stale.splice(0),
         [metaPath(this.number), undefined],

@@ -257,7 +257,7 @@ export class LevelFiles implements StateFiles {
         await truncate(join(folder, manifest.name), manifest.size - 1);
         await copy.open({ isNew: false });
       });
-      await takeOver(new Database(copy), this.#owner.storeId(), index);
+      await takeOver(new Database(copy), this.#owner.storageId(), index);
     } catch (error) {
       throw isRaftError(error, "RAFT_CORRUPT")
         ? new DamagedFile("MANIFEST-* or *.log", error)
@@ -320,12 +320,12 @@ export function bytesIn(files: readonly FileSize[]): number {
   return files.reduce((sum, { size }) => sum + size, 0);
 }
 
-/** Gives a copy of another member's store to the log `storeId`, without that member's metadata. Rejects unless it has the complete state at `index`. */
-async function takeOver(copy: Database, storeId: string, index: LogIndex): Promise<void> {
+/** Gives a copy of another member's store to the log `storageId`, without that member's metadata. Rejects unless it has the complete state at `index`. */
+async function takeOver(copy: Database, storageId: string, index: LogIndex): Promise<void> {
   verify((await copy.readMeta()) && copy.meta.index === index, "batches are missing in the files");
   await emptyStage(copy);
   const metadata = await copy.recordsIn(copy.prefix + METADATA);
   for (const [key, record] of metadata) unseal(key.slice(copy.prefix.length), record);
   const deletions = metadata.map(([key]): TableChange => [key, undefined]);
-  await copy.write({ ...copy.meta, storeId }, deletions, { sync: true });
+  await copy.write({ ...copy.meta, storageId }, deletions, { sync: true });
 }

@@ -9,8 +9,8 @@ export function loadWhenOpen(
   load: (index: LogIndex) => Promise<void> | void,
 ): Required<DurableState> {
   return {
-    open: async (storeId) => {
-      const index = await durable.open(storeId);
+    open: async (storageId) => {
+      const index = await durable.open(storageId);
       try {
         await load(index);
       } catch (error) {

@@ -59,7 +59,7 @@ const IDENTITY = {
 const identityRule = refined(fields(IDENTITY), ({ name, nodeId }) =>
   name !== "" && nameIn(nodeId) === name && nodeId !== name
     ? undefined
-    : "nodeId must consist of the name and a store id",
+    : "nodeId must consist of the name and a storage id",
 );
 
 /** Random id of this process, by which a member recognizes the connections of one client. */

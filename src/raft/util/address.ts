@@ -59,7 +59,7 @@ export function isLoopback(host: string): boolean {
 /** Prefix of a `relayTo` that asks for a specific member instead of the leader. Names never contain a slash. */
 export const TO_MEMBER = "member/";
 
-/** Returns the name in a full id such as `n1/6f2a91c0`. Returns a text without a store id unchanged. */
+/** Returns the name in a full id such as `n1/6f2a91c0`. Returns a text without a storage id unchanged. */
 export function nameIn(id: NodeId): string {
   const end = id.lastIndexOf("/");
   return end === -1 ? id : id.slice(0, end);

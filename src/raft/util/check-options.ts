@@ -297,7 +297,7 @@ export function sizeOf(bytes: number): string {
   return `${value < 9.95 && at > 0 ? value.toFixed(1) : Math.round(value)} ${units[at]}`;
 }
 
-/** The name of a member. Ids in the log consist of the name, a slash and the store id. */
+/** The name of a member. Ids in the log consist of the name, a slash and the storage id. */
 export const memberName: Rule = must(
   "a string of 1 to 64 characters without /",
   (value) => typeof value === "string" && /^[^/]{1,64}$/.test(value),

@@ -16,7 +16,7 @@ import { covers, salvage, type KeyGap } from "./salvage.ts";
 
 /** A stopped member. */
 export interface RescuedCopy {
-  readonly storeId: string;
+  readonly storageId: string;
   readonly storage: Storage;
   readonly state: StoredState;
   /** Creates a state machine on the copy of its folder. The copy is made only once, and is then a value of `paths`. */
@@ -67,7 +67,7 @@ export async function mendState(
 async function sourceOf(copy: RescuedCopy, path: string, gaps: readonly KeyGap[]) {
   const database = new Database(new LevelTableStore(path));
   const opening = database.store.open({ isNew: false }).then(() => readMeta(database, gaps));
-  if (!(await opening.catch(() => false)) || database.meta.storeId !== copy.storeId)
+  if (!(await opening.catch(() => false)) || database.meta.storageId !== copy.storageId)
     return await database.store.close().then(() => undefined);
   await emptyStage(database);
   const { prefix } = database;
@@ -103,7 +103,7 @@ async function advance(source: Source, base: Source, all: readonly RescuedCopy[]
   await database.store.close();
   const machine = copy.create() as Required<StateMachine>;
   try {
-    for (let at = (await machine.durable?.open(copy.storeId)) ?? 0; at < index;) {
+    for (let at = (await machine.durable?.open(copy.storageId)) ?? 0; at < index;) {
       const next = at + 1;
       const ends = all.map((each) => (each.state.compacted.index < next ? endOf(each) : 0));
       const end = Math.min(index, Math.max(...ends));

@@ -37,7 +37,7 @@ export interface Rescued extends CapturedState {
 
 /** The data folder of a stopped member, or a storage of your own with the names that it was opened with. */
 export type StoppedMember =
-  string | (Omit<StorageIdentity, "newStoreId"> & { readonly storage: Storage });
+  string | (Omit<StorageIdentity, "newStorageId"> & { readonly storage: Storage });
 
 /** Options for `rescueStopped`. */
 export interface RescueOptions<Member> {
@@ -80,9 +80,9 @@ export async function rescueStopped<Member extends StoppedMember, Value>(
     const survivors = [];
     for (const member of members) {
       const { storage, ...identity } = await storageOf(member);
-      const found = await storage.open({ ...identity, newStoreId: randomId(systemRandom) });
+      const found = await storage.open({ ...identity, newStorageId: randomId(systemRandom) });
       opened.push(storage);
-      const id = idOf(identity.name, found.storeId);
+      const id = idOf(identity.name, found.storageId);
       survivors.push({ ...identity, ...found, id, member, storage });
     }
     const best = lost === "all" ? mostRecentCopy(survivors) : mostRecent(survivors, lost);
@@ -161,7 +161,7 @@ async function openState(best: RescuedCopy, all: readonly RescuedCopy[]) {
   if (copy !== undefined) machine = copy.create();
   // If records are lost but the log is complete, do without the durable state: the log can rebuild it.
   if (machine?.durable === undefined || (lost.length > 0 && hasAll)) return { refused: [] };
-  const index = await machine.durable.open((copy ?? best).storeId).catch((cause: unknown) => {
+  const index = await machine.durable.open((copy ?? best).storageId).catch((cause: unknown) => {
     if (lost.length === 0) throw cause;
     const text = `the state is unusable without ${lost.join("; ")}. Use an older backup`;
     throw new RaftError("RAFT_CHANGE_UNSAFE", text, { cause });

@@ -73,7 +73,7 @@ export class NaiveStorage implements Storage {
     if (disk.owner !== undefined) throw new RaftError("RAFT_DATA_IN_USE", "in use");
     this.isUsed = true;
     disk.identity ??= identity;
-    const { clusterId, name, newStoreId: storeId } = disk.identity;
+    const { clusterId, name, newStorageId: storageId } = disk.identity;
     if (clusterId !== identity.clusterId) throw new RaftError("RAFT_WRONG_CLUSTER", clusterId);
     if (name !== identity.name) throw new RaftError("RAFT_WRONG_NODE", name);
     if (disk.identity.stateMachine !== identity.stateMachine)
@@ -90,7 +90,7 @@ export class NaiveStorage implements Storage {
       runs: runsOf(entries),
       configurations: this.configurations(),
     };
-    return { state, storeId, bootstrap: disk.bootstrap };
+    return { state, storageId, bootstrap: disk.bootstrap };
   }
 
   async write(write: Write): Promise<void> {

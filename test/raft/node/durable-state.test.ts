@@ -512,7 +512,7 @@ describe("rule 146: the state of another log", () => {
       clusterId: "quorate",
       name: "n2",
       stateMachine: UNNAMED,
-      newStoreId: "0".repeat(32),
+      newStorageId: "0".repeat(32),
     });
     const voters = [{ id: "n1/12345678", address: "n1:1" }];
     const configuration = { clusterUid: "u", voters, votersOutgoing: [], learners: [] };

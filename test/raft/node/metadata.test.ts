@@ -278,7 +278,7 @@ describe("the metadata of sessions", () => {
   });
 
   test("a state that has lost its sessions is refused", async () => {
-    const saved = { storeId: "log", index: 7, commands: [] };
+    const saved = { storageId: "log", index: 7, commands: [] };
     await expect(opened({ saved })).rejects.toThrow("has no sessions of clients");
   });
 });

@@ -75,9 +75,9 @@ describe.each([{ inMemory: false }, { inMemory: true }])("with %o", (options) =>
     await cluster.clock.settle(writing);
     expect(await valueAt(ledgers, "n2")).toBe(2 + acknowledged);
     const after = cluster.node("n2").status();
-    expect([after.currentTerm, after.members[1]?.storeId]).toEqual([
+    expect([after.currentTerm, after.members[1]?.storageId]).toEqual([
       before.currentTerm,
-      before.members[1]?.storeId,
+      before.members[1]?.storageId,
     ]);
     expect(resultsOf(await ledgers.verify())).toEqual(ALL_EQUAL);
   });

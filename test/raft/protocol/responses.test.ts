@@ -56,7 +56,7 @@ const CLUSTER: ClusterInfo = {
 };
 const MEMBER = {
   id: "n1",
-  storeId: "6f2a91c0",
+  storageId: "6f2a91c0",
   address: "n1:1",
   learner: false,
   entriesBehind: 0,

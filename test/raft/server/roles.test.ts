@@ -521,7 +521,7 @@ test("an application sees the members and the leader, but no diagnostics", async
   const seen = await world.clock.settle(world.client(shop).status());
   const ready = await world.send(shop, members({ type: "ready" }));
 
-  const visible = [{ id: "n1", address: "n1:1", learner: false, storeId: "", stalled: false }];
+  const visible = [{ id: "n1", address: "n1:1", learner: false, storageId: "", stalled: false }];
   expect(full.traffic.writes).toBeGreaterThan(0);
   expect(full.version).toMatch(/^\d+\.\d+\.\d+/);
   expect(full.members).not.toEqual(visible);

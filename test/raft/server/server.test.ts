@@ -116,7 +116,7 @@ class World {
 function statusWith(...addresses: readonly string[]): Omit<RemoteStatus, "traffic"> {
   const members = addresses.map((address) => ({
     id: address.split(":")[0] ?? "",
-    storeId: "6f2a91c0",
+    storageId: "6f2a91c0",
     address,
     learner: false,
     entriesBehind: 3,

@@ -376,7 +376,7 @@ describe("the guard of a log storage", () => {
     await storage.close();
     const other = new FaultyDisk(seededRandom(2));
     const another = new LogStorage(other.folder(), { segmentBytes: SEGMENT_BYTES });
-    await another.open({ ...identity, newStoreId: "store-2" });
+    await another.open({ ...identity, newStorageId: "store-2" });
     await another.close();
     const changes: ((copy: FaultyDisk) => void)[] = [
       (copy) => filesWith("segment").forEach((name) => copy.remove(name)),

@@ -15,7 +15,7 @@ export const identity: StorageIdentity = {
   clusterId: "cluster",
   name: "a",
   stateMachine: "quorate/kv",
-  newStoreId: "store-1",
+  newStorageId: "store-1",
 };
 
 export const bootstrapRecord: BootstrapRecord = {

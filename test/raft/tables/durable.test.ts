@@ -33,13 +33,13 @@ interface Opened {
   readonly index: number | undefined;
 }
 
-async function open(tables: Tables, storeId: string = "log"): Promise<Opened> {
+async function open(tables: Tables, storageId: string = "log"): Promise<Opened> {
   const [left, right] = [tables.table("left", numberCodec), tables.table("right", numberCodec)];
-  return { tables, left, right, index: await tables.durable?.open(storeId) };
+  return { tables, left, right, index: await tables.durable?.open(storageId) };
 }
 
-function openOn(disk: TestDisk, storeId?: string): Promise<Opened> {
-  return open(durableTables(disk.store(), systemClock), storeId);
+function openOn(disk: TestDisk, storageId?: string): Promise<Opened> {
+  return open(durableTables(disk.store(), systemClock), storageId);
 }
 
 /** Sets both tables to the same value and flushes them with this index. */
@@ -169,14 +169,14 @@ test.each([
     },
     "log",
   ],
-])("a state that %s counts as missing", async (_, damage, storeId) => {
+])("a state that %s counts as missing", async (_, damage, storageId) => {
   const disk = new TestDisk();
   const opened = await openOn(disk);
   await flushBoth(opened, 1);
   await flushBoth(opened, 2);
   damage(disk);
 
-  const found = await openOn(disk, storeId);
+  const found = await openOn(disk, storageId);
   expect(found.index).toBe(0);
   expect(valuesOf(found)).toEqual(new Set([undefined]));
 });

@@ -29,7 +29,7 @@ class KeepingLog extends LevelTableStore {
 }
 
 async function opened(
-  storeId: string,
+  storageId: string,
   { folder = "", name = "rows", Store = LevelTableStore } = {},
 ) {
   const path = folder || (await temporaryFolder());
@@ -38,7 +38,7 @@ async function opened(
   const rows = tables.table(name, TEXT);
   const { durable, files } = tables;
   if (durable === undefined || files === undefined) throw new Error("they have no files");
-  const index = await durable.open(storeId);
+  const index = await durable.open(storageId);
   onTestFinished(() => durable.close());
   return { folder: path, store, tables, rows, durable, files, index };
 }
@@ -48,11 +48,11 @@ type Side = Awaited<ReturnType<typeof opened>>;
 /** Closes and opens the tables, which turns LevelDB's log into a table file. */
 async function reopened(
   { durable, folder }: Side,
-  storeId: string,
+  storageId: string,
   Store = LevelTableStore,
 ): Promise<Side> {
   await durable.close();
-  return await opened(storeId, { folder, Store });
+  return await opened(storageId, { folder, Store });
 }
 
 /** Returns tables at index 2, with rows in a table file and in the log, and with metadata. */
@@ -347,7 +347,7 @@ test("the backup of a member that has stopped before the move has the records of
     clusterId: "c",
     name: "n",
     stateMachine: "m",
-    newStoreId: "0".repeat(32),
+    newStorageId: "0".repeat(32),
   });
   const compacted = { index: 2, term: 1 };
   const snapshot = { ...state.snapshot, id: "id", lastIncluded: compacted };

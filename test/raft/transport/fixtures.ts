@@ -64,7 +64,7 @@ class TestLogger implements Logger {
 export interface NodeOptions {
   readonly clock?: Clock;
   readonly clusterId?: string;
-  /** The store id, which is the second part of the node id. */
+  /** The storage id, which is the second part of the node id. */
   readonly store?: string;
   readonly maxClients?: number;
   readonly tls?: TlsOptions;

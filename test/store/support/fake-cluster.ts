@@ -283,7 +283,7 @@ export class FakeCluster implements ClientLink {
     const isStray = this.strays.has(node);
     const members = (isStray ? [node] : (this.outdated.get(node) ?? this.members)).map((id) => {
       const progress = { entriesBehind: undefined, lastHeardMs: undefined, stalled: false };
-      return { id, address: this.advertised(id), storeId: "", learner: false, ...progress };
+      return { id, address: this.advertised(id), storageId: "", learner: false, ...progress };
     });
     return {
       id: node,

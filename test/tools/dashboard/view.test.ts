@@ -7,7 +7,7 @@ import { knownMembers, viewOf, type Answer } from "../../../src/tools/dashboard/
 
 const MEMBERS = ["n1", "n2", "n3"].map((id) => ({
   id,
-  storeId: "6f2a91c0",
+  storageId: "6f2a91c0",
   address: `${id}:1`,
   learner: false,
   entriesBehind: undefined,

@@ -37,7 +37,7 @@ export function verdictOf(
   const reference = checksums.get((majority ?? largest)[0] ?? "");
   const members = ids.map((id): MemberVerdict => {
     const checksum = checksums.get(id);
-    const member = { id: nameOf(id), storeId: storeIdOf(id) };
+    const member = { id: nameOf(id), storageId: storageIdOf(id) };
     const strikes = isOpen ? (verdictFor(id, before)?.strikes ?? 0) : 0;
     if (checksum === undefined) {
       const reason = findings.get(id) as string | undefined;
@@ -67,7 +67,7 @@ export function verdictFor(
   verification: Verification | undefined,
 ): MemberVerdict | undefined {
   return verification?.members.find(
-    (each) => each.id === nameOf(id) && each.storeId === storeIdOf(id),
+    (each) => each.id === nameOf(id) && each.storageId === storageIdOf(id),
   );
 }
 
@@ -102,6 +102,6 @@ export function isDamaged({ parts }: Checksum): boolean {
   return parts.some((part) => part.isDamaged);
 }
 
-function storeIdOf(id: NodeId): string {
+function storageIdOf(id: NodeId): string {
   return id.slice(nameOf(id).length + 1);
 }

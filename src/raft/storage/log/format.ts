@@ -2,7 +2,7 @@
  * The bytes of a segment: a header in a page of its own, then records. The first bytes that are not a valid record end the list.
  *
  * ```
- * header:  a block with [version, number, cluster, member, store id, state machine]
+ * header:  a block with [version, number, cluster, member, storage id, state machine]
  * record:  | crc32 | crc32 of the rest | length | number (8) | position of the entries | changes | entries | zeros up to 8 bytes |
  * ```
  *
@@ -42,7 +42,7 @@ export interface SegmentHeader {
   readonly clusterId: string;
   /** Name of the member. */
   readonly name: string;
-  readonly storeId: string;
+  readonly storageId: string;
   /** Name of the state machine. */
   readonly stateMachine: string;
 }
@@ -84,8 +84,8 @@ export interface Change {
 }
 
 export function encodeHeader(header: SegmentHeader): Uint8Array {
-  const { number, clusterId, name, storeId, stateMachine } = header;
-  const bytes = encodeBlock(encode([VERSION, number, clusterId, name, storeId, stateMachine]));
+  const { number, clusterId, name, storageId, stateMachine } = header;
+  const bytes = encodeBlock(encode([VERSION, number, clusterId, name, storageId, stateMachine]));
   if (bytes.length > HEADER_BYTES)
     throw new RangeError("the names of the cluster and the member are too long");
   return bytes;
@@ -95,13 +95,13 @@ export function encodeHeader(header: SegmentHeader): Uint8Array {
 export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
   const body = bodyIn(bytes);
   if (body === undefined) return undefined;
-  const [version, number, clusterId, name, storeId, stateMachine] = arrayFrom(decode(body));
+  const [version, number, clusterId, name, storageId, stateMachine] = arrayFrom(decode(body));
   verifyVersion("the log", version, VERSION);
   return {
     number: naturalFrom(number),
     clusterId: stringFrom(clusterId),
     name: stringFrom(name),
-    storeId: stringFrom(storeId),
+    storageId: stringFrom(storageId),
     stateMachine: stringFrom(stateMachine),
   };
 }

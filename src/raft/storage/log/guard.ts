@@ -7,7 +7,7 @@
  * has lost data.
  *
  * The file has two slots, which are written in turn. If a crash interrupts a write, the other slot still has the previous number. A slot is
- * a block with [store id, number].
+ * a block with [storage id, number].
  */
 
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
@@ -22,16 +22,16 @@ const SLOT_BYTES = 4096;
 
 export class Guard {
   /** Identifies the log to which the guard belongs. */
-  readonly storeId: string;
+  readonly storageId: string;
   /** Number of the last record that is known to be durable, or 0 if the log is new. */
   number: number;
   readonly #file: LogFile;
   /** File position of the slot that holds `number`. */
   #position: number;
 
-  private constructor(file: LogFile, storeId: string, number: number, position: number) {
+  private constructor(file: LogFile, storageId: string, number: number, position: number) {
     this.#file = file;
-    this.storeId = storeId;
+    this.storageId = storageId;
     this.number = number;
     this.#position = position;
   }
@@ -44,21 +44,21 @@ export class Guard {
     { header, number: last }: RecoveredLog,
     folder: LogFolder,
     names: readonly string[],
-    newStoreId: string,
+    newStorageId: string,
   ): Promise<Guard> {
     if (!names.includes(GUARD)) {
       verify(header === undefined, "the log has data, but the file guard is missing");
       await folder.create(`${GUARD}${UNFINISHED}`, 2 * SLOT_BYTES);
-      await publish(folder, GUARD, encodeSlot(newStoreId, 0));
+      await publish(folder, GUARD, encodeSlot(newStorageId, 0));
     }
     const bytes = await withFile(folder, GUARD, (file) => file.read(0, file.size));
     const [first, second] = [slotAt(bytes, 0), slotAt(bytes, SLOT_BYTES)];
     const isFirst = (first?.number ?? -1) > (second?.number ?? -1);
     const newest = isFirst ? first : second;
     verify(newest !== undefined, "the file guard is damaged");
-    const { storeId, number } = newest;
+    const { storageId, number } = newest;
     verify(
-      header === undefined || header.storeId === storeId,
+      header === undefined || header.storageId === storageId,
       "the file guard belongs to another log",
     );
     verify(
@@ -67,15 +67,15 @@ export class Guard {
     );
     const position = isFirst ? 0 : SLOT_BYTES;
     // Written again, because it may only be in the cache. The next save overwrites the other slot.
-    await withFile(folder, GUARD, (file) => file.write(encodeSlot(storeId, number), position));
-    return new Guard(await folder.openFile(GUARD), storeId, number, position);
+    await withFile(folder, GUARD, (file) => file.write(encodeSlot(storageId, number), position));
+    return new Guard(await folder.openFile(GUARD), storageId, number, position);
   }
 
   /** Saves the number of a durable record, if it is new. Must not be called again before it has resolved. */
   async save(number: number): Promise<void> {
     if (number === this.number) return;
     const position = SLOT_BYTES - this.#position;
-    await this.#file.write(encodeSlot(this.storeId, number), position);
+    await this.#file.write(encodeSlot(this.storageId, number), position);
     this.#position = position;
     this.number = number;
   }
@@ -85,14 +85,14 @@ export class Guard {
   }
 }
 
-function encodeSlot(storeId: string, number: number): Uint8Array {
-  return encodeBlock(encode([storeId, number]));
+function encodeSlot(storageId: string, number: number): Uint8Array {
+  return encodeBlock(encode([storageId, number]));
 }
 
 /** Decodes the slot at `position`. Returns `undefined` if the slot is damaged or was never written. */
 function slotAt(bytes: Uint8Array, position: number) {
   const body = bodyIn(bytes.subarray(position, position + SLOT_BYTES));
   if (body === undefined) return undefined;
-  const [storeId, number] = arrayFrom(decode(body));
-  return { storeId: stringFrom(storeId), number: naturalFrom(number) };
+  const [storageId, number] = arrayFrom(decode(body));
+  return { storageId: stringFrom(storageId), number: naturalFrom(number) };
 }

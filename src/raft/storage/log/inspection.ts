@@ -53,7 +53,7 @@ export class LogInspection {
         number: 0,
         clusterId: "",
         name: "",
-        storeId: "",
+        storageId: "",
         stateMachine: "",
       }
     );
@@ -79,18 +79,18 @@ export class LogInspection {
 
   /** Runs the checks of a member's startup, and reads the snapshot. Returns the error that would keep the member from starting, if any. */
   async verify(): Promise<RaftError | undefined> {
-    const { clusterId, name, storeId, stateMachine } = this.header;
+    const { clusterId, name, storageId, stateMachine } = this.header;
     const folder = this.#folder;
     const names = await folder.list();
     // The member would create a new log.
     if (this.#reader.header === undefined && !names.includes(GUARD)) return undefined;
-    const snapshots = new Snapshots({ folder, storeId, later: async () => {} });
+    const snapshots = new Snapshots({ folder, storageId, later: async () => {} });
     try {
       const log = await recoverLog(folder, names, {
         clusterId,
         name,
         stateMachine,
-        newStoreId: "",
+        newStorageId: "",
       });
       await (await Guard.of(log, folder, names, "")).close();
       const { meta, chunks, number } = log.state.snapshot;

@@ -50,7 +50,7 @@ export async function recoverLog(
 }
 
 export function compareIdentity(
-  { clusterId, name, stateMachine }: Omit<StorageIdentity, "newStoreId">,
+  { clusterId, name, stateMachine }: Omit<StorageIdentity, "newStorageId">,
   expected: StorageIdentity,
 ): void {
   if (clusterId !== expected.clusterId) {
@@ -119,7 +119,7 @@ export class LogReader {
       this.#report(before.number, before.end, `segment ${before.number} has lost its records`);
     const header = decodeHeader(bytes);
     this.header ??= header;
-    if (header?.number !== number || header.storeId !== this.header?.storeId)
+    if (header?.number !== number || header.storageId !== this.header?.storageId)
       this.#report(number, 0, `the header of segment ${number} of the log is damaged`);
     const base = before === undefined ? 0 : before.base + before.size;
     const seed = seedOf(bytes);

@@ -26,7 +26,7 @@ interface StoredSnapshot {
 
 export interface SnapshotSettings {
   readonly folder: LogFolder;
-  readonly storeId: string;
+  readonly storageId: string;
   /** Runs a file operation after all earlier operations have ended. */
   readonly later: (change: () => Promise<void>) => Promise<void>;
 }
@@ -156,7 +156,7 @@ export class Snapshots {
   }
 
   #placeOf(snapshot: number, chunk: number): string {
-    return `${this.#settings.storeId} ${snapshot} ${chunk}`;
+    return `${this.#settings.storageId} ${snapshot} ${chunk}`;
   }
 }
 

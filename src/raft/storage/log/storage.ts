@@ -149,14 +149,14 @@ export class LogStorage implements Storage {
     const log = await recoverLog(folder, names, identity);
     const { state, number } = log;
     // The guard comes first, because a log without a guard counts as damaged.
-    const guard = await Guard.of(log, folder, names, identity.newStoreId);
-    const { storeId } = guard;
+    const guard = await Guard.of(log, folder, names, identity.newStorageId);
+    const { storageId } = guard;
     const { clusterId, name, stateMachine } = identity;
     const segmentBytes = (): number => (this.#meter ?? this.#settings).segmentBytes;
-    const settings = { segmentBytes, log: { clusterId, name, storeId, stateMachine } };
+    const settings = { segmentBytes, log: { clusterId, name, storageId, stateMachine } };
     const segments = new Segments(folder, settings, log.segments);
     const later = (change: () => Promise<void>): Promise<void> => segments.later(change);
-    const snapshots = new Snapshots({ folder, storeId, later });
+    const snapshots = new Snapshots({ folder, storageId, later });
     const context = { member: name, state, segments, guard };
     const writer = new Writer(context, number);
     // The parts close in reverse order. `segments` closes before `snapshots`, because it waits for the file operations of both.
@@ -169,7 +169,7 @@ export class LogStorage implements Storage {
     await guard.save(writer.number);
     if (this.#meter !== undefined) await this.#meter.start(() => snapshots.sizes);
     const stored = await state.storedState((range) => readEntries(segments, state, range));
-    return { state: stored, storeId, bootstrap: state.bootstrap };
+    return { state: stored, storageId, bootstrap: state.bootstrap };
   }
 
   /** Closes everything, beginning with the last part, and then rejects with the first error. */

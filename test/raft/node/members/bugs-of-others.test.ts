@@ -109,7 +109,7 @@ test("etcd#20340: all members report the same configuration after a member was r
     await cluster.leader();
     await cluster.agreement();
     const reports = cluster.running.map(({ node }) =>
-      node.status().members.map((member) => `${member.id}/${member.storeId}`),
+      node.status().members.map((member) => `${member.id}/${member.storageId}`),
     );
     expect(reports[0]).toHaveLength(3);
     expect(reports).toEqual([reports[0], reports[0], reports[0]]);

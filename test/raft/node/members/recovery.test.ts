@@ -171,7 +171,7 @@ async function recoveredFrom(old: Cluster, name: string, seed = 9): Promise<Memo
     clusterId: "quorate",
     name,
     stateMachine: "unnamed",
-    newStoreId: "",
+    newStorageId: "",
   });
   const captured = await backupOfStorage(storage, state, "unnamed");
   const disk = new MemoryDisk();
@@ -214,7 +214,7 @@ async function bootstrapped(last: EntryId, wallTime: number, seed = 1): Promise<
     clusterId: "quorate",
     name: "n1",
     stateMachine: "unnamed",
-    newStoreId: "",
+    newStorageId: "",
   });
   await storage.close();
   return { index: state.lastIndex, term: state.hardState.currentTerm };

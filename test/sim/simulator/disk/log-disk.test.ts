@@ -39,7 +39,7 @@ async function takeSnapshot(each: Rig, { storage, save }: Life, index: number): 
 const stateOf = ({ disk: { durable } }: Rig): unknown => ({
   ...durable.hardState,
   snapshot: durable.snapshot,
-  storeId: durable.storeId,
+  storageId: durable.storageId,
   terms: Array.from({ length: durable.lastIndex + 1 }, (_, index) => durable.termAt(index)),
 });
 

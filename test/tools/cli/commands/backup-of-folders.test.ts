@@ -12,10 +12,10 @@ import { quorate, temporaryFolder } from "../support.ts";
 
 const LAST = 6;
 const SMALL = { segmentBytes: 65_536 };
-const STORE_ID = "0123456789abcdef0123456789abcdef";
+const STORAGE_ID = "0123456789abcdef0123456789abcdef";
 
 function identityOf(name: string, stateMachine = "quorate/kv") {
-  return { clusterId: "quorate", name, stateMachine, newStoreId: STORE_ID };
+  return { clusterId: "quorate", name, stateMachine, newStorageId: STORAGE_ID };
 }
 
 function put(index: number) {
@@ -27,7 +27,7 @@ function put(index: number) {
 async function writeMember(folder: string, stateMachine?: string): Promise<void> {
   const storage = fileStorage(folder, SMALL);
   await storage.open(identityOf("n3", stateMachine));
-  const voters = ["n1", "n2", "n3"].map((name) => `${name}/${STORE_ID.slice(0, 8)}`);
+  const voters = ["n1", "n2", "n3"].map((name) => `${name}/${STORAGE_ID.slice(0, 8)}`);
   const entries = [configuration(1, 1, voters)];
   const commands = Array.from({ length: LAST - 1 }, (_, at) => put(at + 2));
   await storage.write(write(1, { hardState: hard(1), entries: [...entries, ...commands] }));
@@ -37,9 +37,9 @@ async function writeMember(folder: string, stateMachine?: string): Promise<void>
 /** Moves the commands up to `index` from the log to the state. */
 async function flushState(folder: string, index: number): Promise<void> {
   const storage = fileStorage(folder, SMALL);
-  const { state, storeId } = await storage.open(identityOf("n3"));
+  const { state, storageId } = await storage.open(identityOf("n3"));
   const { stateMachine } = storeIn(folder);
-  await stateMachine.durable?.open(storeId);
+  await stateMachine.durable?.open(storageId);
   for (let at = 2; at <= index; at += 1) await stateMachine.apply([put(at)]);
   await stateMachine.durable?.flush(index, []);
   await stateMachine.durable?.close();

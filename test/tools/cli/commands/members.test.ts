@@ -75,7 +75,7 @@ const PRESENT = { entriesBehind: 0, lastHeardMs: 20 };
 
 function member(id: string, known: Partial<MemberStatus> = {}): MemberStatus {
   const unknown = { entriesBehind: undefined, lastHeardMs: undefined, stalled: false };
-  return { id, storeId: "6f2a91c0", address: `${id}:7000`, learner: false, ...unknown, ...known };
+  return { id, storageId: "6f2a91c0", address: `${id}:7000`, learner: false, ...unknown, ...known };
 }
 
 const never = (): Promise<never> => new Promise(() => undefined);
@@ -335,7 +335,7 @@ To wait for it, repeat the same command. To cancel it: quorate members cancel
 describe("the output of quorate status", () => {
   // With an empty store, the command does not ask for transactions of two-phase commit.
   const follower = { role: "follower", currentTerm: 2, lastApplied: 0 } as const;
-  const learner = member("n1", { storeId: "0b17d3e4", learner: true });
+  const learner = member("n1", { storageId: "0b17d3e4", learner: true });
 
   test.each([
     ["a learner", [learner], "learner"],
