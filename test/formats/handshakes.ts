@@ -33,8 +33,8 @@ async function firstFrame(socket: Socket): Promise<Buffer> {
 }
 
 /** Sends a frame to a new member n2, and returns its answer. The caller must call `closeAll`. */
-export async function answerTo(frame: Uint8Array, clusterId = "cluster"): Promise<Buffer> {
-  const { port } = await TestNode.start("n2", { clusterId });
+export async function answerTo(frame: Uint8Array, clusterName = "cluster"): Promise<Buffer> {
+  const { port } = await TestNode.start("n2", { clusterName });
   const socket = connect(port, "127.0.0.1");
   socket.write(frame);
   return await firstFrame(socket);

@@ -25,7 +25,7 @@ export const ROOT = fileURLToPath(new URL(".", import.meta.url));
 export const FOLDERS = ["member", "restored"] as const;
 export const BACKUP = "quorate.backup";
 
-export const MEMBER = { clusterId: "quorate", id: "n1", address: "n1:1" };
+export const MEMBER = { clusterName: "quorate", id: "n1", address: "n1:1" };
 export const IDENTITY = {
   ...MEMBER,
   name: MEMBER.id,

@@ -72,7 +72,7 @@ async function openIn(library: string, options: readonly string[] = []): Promise
     script,
     `import { fileStorage, levelTables } from "${library}/dist/src/raft/index.js";
      const print = ({ code, message }) => console.log(code, message);
-     await fileStorage("${folder}/data").open({ clusterId: "c", name: "n1", stateMachine: "m", newStorageId: "0".repeat(32) }).catch(print);
+     await fileStorage("${folder}/data").open({ clusterName: "c", name: "n1", stateMachine: "m", newStorageId: "0".repeat(32) }).catch(print);
      await levelTables("${folder}/state").durable.open("store").catch(print);
      process.exit(0);`,
   );

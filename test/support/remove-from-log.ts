@@ -11,7 +11,7 @@ export async function removeFromLog(
   stateMachine: string = "unnamed",
 ): Promise<void> {
   const { state } = await storage.open({
-    clusterId: "quorate",
+    clusterName: "quorate",
     name,
     stateMachine,
     newStorageId: "",

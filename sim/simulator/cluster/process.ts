@@ -503,7 +503,7 @@ async function bootstrapElsewhere(
   stateMachine: string = UNNAMED,
 ): Promise<void> {
   const storageId = "f".repeat(32);
-  const identity = { clusterId: "quorate", name, stateMachine, newStorageId: storageId };
+  const identity = { clusterName: "quorate", name, stateMachine, newStorageId: storageId };
   await storage.open(identity);
   const voters = places.map((place) => ({
     id: memberId(place.name, storageId),

@@ -24,7 +24,7 @@ import type { Rng } from "../util/random.ts";
 import { all, type Effect, type FaultWorld } from "./fault-world.ts";
 import type { OfflineData, SimProcess } from "./process.ts";
 
-const CLUSTER_ID = "quorate";
+const CLUSTER_NAME = "quorate";
 /** The first log index of a new cluster is the wall time multiplied by this. */
 const ENTRIES_PER_MS = 1024;
 
@@ -169,7 +169,12 @@ function open(
   name: string,
   stateMachine: string = UNNAMED,
 ): ReturnType<Storage["open"]> {
-  return storage.open({ clusterId: CLUSTER_ID, name, stateMachine, newStorageId: "0".repeat(32) });
+  return storage.open({
+    clusterName: CLUSTER_NAME,
+    name,
+    stateMachine,
+    newStorageId: "0".repeat(32),
+  });
 }
 
 function chooseAmong(disks: readonly OpenedDisk[]): Choose {
@@ -203,7 +208,7 @@ async function bootstrap(
   process.replaceDisk(world.newDisk(slot), true);
   const { storage } = process.offlineData(actor);
   const options = { wallTime, random: () => rng.fraction() };
-  await bootstrapFrom(storage, { clusterId: CLUSTER_ID, name, address }, captured, options);
+  await bootstrapFrom(storage, { clusterName: CLUSTER_NAME, name, address }, captured, options);
 
   const { durable } = process.disk;
   const firstMember = { slot, id: idOf(name, durable.storageId), durable };

@@ -30,7 +30,7 @@ export function wrongStateMachine(
 }
 
 export class KnownCluster {
-  /** The cluster id that a node has reported most recently, or `""` if no node has reported one. */
+  /** The cluster uid that a node has reported most recently, or `""` if no node has reported one. */
   uid = "";
   /** Whether any node has ever answered, even if it has no cluster yet. */
   hasAnswered = false;

@@ -24,7 +24,7 @@ const LOG_MARK = "-log";
 
 /** The first member of a new cluster. */
 interface FirstMember {
-  readonly clusterId: string;
+  readonly clusterName: string;
   readonly name: string;
   readonly address: string;
 }
@@ -35,14 +35,14 @@ interface FirstMember {
  */
 export async function bootstrapFrom(
   storage: Storage,
-  { clusterId, name, address }: FirstMember,
+  { clusterName, name, address }: FirstMember,
   captured: CapturedState,
   { wallTime, random }: { readonly wallTime: number; readonly random: () => number },
 ): Promise<void> {
   try {
     const { stateMachine } = captured;
     const { storageId, state } = await storage.open({
-      clusterId,
+      clusterName,
       name,
       stateMachine,
       newStorageId: randomId(random),

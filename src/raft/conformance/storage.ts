@@ -57,7 +57,7 @@ export function storageConformance(
 }
 
 const IDENTITY: StorageIdentity = {
-  clusterId: "cluster",
+  clusterName: "cluster",
   name: "a",
   stateMachine: "counter",
   newStorageId: "store-a",
@@ -99,7 +99,7 @@ const LOG_TESTS: Tests<Run> = {
 
   async "data of another cluster, member or state machine is refused"(run) {
     await run.open();
-    await assertRejects(run.again({ ...IDENTITY, clusterId: "other" }), "RAFT_WRONG_CLUSTER");
+    await assertRejects(run.again({ ...IDENTITY, clusterName: "other" }), "RAFT_WRONG_CLUSTER");
     run.renew();
     await assertRejects(run.open({ ...IDENTITY, name: "b" }), "RAFT_WRONG_NODE");
     run.renew();

@@ -85,10 +85,10 @@ export class Node {
     };
   }
 
-  start(clusterId = "cluster"): Promise<void> {
+  start(clusterName = "cluster"): Promise<void> {
     return this.transport.start(
       {
-        clusterId,
+        clusterName,
         name: this.name,
         nodeId: this.id,
         address: "127.0.0.1:0",

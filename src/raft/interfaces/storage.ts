@@ -8,7 +8,7 @@ import type { Backup } from "./state-machine.ts";
  * Identifies the member that owns a storage. The first `open` stores the identity, and each later `open` compares it with the stored one.
  */
 export interface StorageIdentity {
-  readonly clusterId: string;
+  readonly clusterName: string;
   /** The name of the member, without its storage id. */
   readonly name: string;
   /** The name of the state machine whose commands and snapshots the storage contains. */

@@ -367,7 +367,7 @@ export interface PeerRefusal {
 /** The data and services that a node passes to its transport. The id is known once the storage is open. */
 export interface TransportContext {
   /** The name of the cluster. Members and clients that expect another name are refused. */
-  readonly clusterId: string;
+  readonly clusterName: string;
   readonly name: string;
   readonly nodeId: NodeId;
   /** The address of this member. The transport listens here, unless its own options say otherwise. */

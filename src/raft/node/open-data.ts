@@ -24,7 +24,7 @@ export async function openData({
   storage,
   stateMachine,
   extension,
-  clusterId,
+  clusterName,
   name,
   newStorageId,
   stateMachineName,
@@ -32,7 +32,7 @@ export async function openData({
 }: Settings): Promise<OpenedMember> {
   // If this rejects, do not close the storage: another node may be using it.
   const opened = await storage
-    .open({ clusterId, name, stateMachine: stateMachineName, newStorageId })
+    .open({ clusterName, name, stateMachine: stateMachineName, newStorageId })
     .catch((error: unknown) => Promise.reject(storageError(error)));
   const { durable } = stateMachine;
   if (durable === undefined) return { ...opened, stateIndex: 0, metadata: new Map() };

@@ -111,7 +111,7 @@ export interface MemberOptions<
   /** `host:port` at which peers and clients reach this member. Required with `join` and `discover`; otherwise `members` contains it. */
   readonly address?: string | undefined;
   /** Name of the cluster, 1 to 64 characters. Members refuse connections of other clusters. Default `"quorate"`. */
-  readonly clusterId?: string | undefined;
+  readonly clusterName?: string | undefined;
   /** The state machine, new and empty. The node restores its state from the log. */
   readonly stateMachine: StateMachine<Result, Query, Answer>;
   /** A function that the node calls regularly while it is the leader. If the function returns a command, the node proposes that command. */
@@ -154,7 +154,7 @@ export interface Settings<
   Answer = unknown,
 > extends PartSettings {
   readonly stateMachine: ExtendedMachine<Result, Query, Answer>;
-  readonly clusterId: string;
+  readonly clusterName: string;
   readonly newStorageId: string;
   readonly whileLeading: LeaderTask;
   readonly snapshot: SnapshotPolicy;
@@ -224,7 +224,7 @@ const rules: Rules = {
   zone: identifier,
   ephemeralDisk: oneOf(true, false),
   address: hostAndPort,
-  clusterId: identifier,
+  clusterName: identifier,
   stateMachine: (name, value) => [
     ...stateMachineRule(name, value),
     ...(isObject(value) && value.name !== undefined ? identifier(`${name}.name`, value.name) : []),
@@ -281,7 +281,7 @@ export function settingsOf<Result, Query, Answer>(
     "transport",
   ]);
   if (!isObject(options)) throwIfInvalid(problems);
-  const { id, members = [], join = [], clusterId = "quorate" } = options;
+  const { id, members = [], join = [], clusterName = "quorate" } = options;
   const { logger = silentLogger, clock = systemClock } = options;
   const { electionTimeoutMs, heartbeatIntervalMs, leaderGraceMs, tuning } = options;
   const timing = { electionTimeoutMs, heartbeatIntervalMs, leaderGraceMs };
@@ -320,7 +320,7 @@ export function settingsOf<Result, Query, Answer>(
     voters: options.voters ?? 3,
     zone: options.zone ?? "",
     ephemeralDisk: options.ephemeralDisk ?? false,
-    clusterId,
+    clusterName,
     extension: (options.stateMachine as ExtendedMachine).extension ?? {},
     newStorageId: randomId(random),
     stateMachine: options.stateMachine,

@@ -24,7 +24,7 @@ import type { Logger } from "../interfaces/logger.ts";
 
 /** Result of `RaftNode.status`. */
 export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor"> {
-  readonly clusterId: string;
+  readonly clusterName: string;
   /** Random id of the cluster, or `""` if this member has none yet. Two clusters with the same name have different ids. */
   readonly clusterUid: string;
   /**
@@ -80,7 +80,7 @@ const CAUSES = "Check whether the network loses large packets (MTU), and whether
 
 /** @internal */
 export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
-  const { address, clusterId, name, stateMachineName, storage } = settings;
+  const { address, clusterName, name, stateMachineName, storage } = settings;
   const { configuration, votedFor, leader, peers, waitsFor, ...status } = driver.raft.status();
   const { announcements, clocks, discovery, space, verifier } = driver.parts;
   const healing = discovery?.healing;
@@ -92,7 +92,7 @@ export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
     votedFor: votedFor && nameOf(votedFor),
     leader: leader && nameOf(leader),
     peers: peers.map((peer) => ({ ...peer, id: nameOf(peer.id) })),
-    clusterId,
+    clusterName,
     clusterUid: configuration.clusterUid,
     terms: logEndOf(driver.raft.state.log, status.commitIndex).terms,
     stateMachine: stateMachineName,

@@ -36,7 +36,7 @@ export interface ServiceOptions
   extends
     Pick<
       MemberOptions,
-      | "clusterId"
+      | "clusterName"
       | "electionTimeoutMs"
       | "heartbeatIntervalMs"
       | "leaderGraceMs"
@@ -142,7 +142,7 @@ const serviceRules: Rules<keyof ServiceOptions> = {
   insecure: trueOrFalse,
   listen: reachable,
   maxClients: anything,
-  clusterId: anything,
+  clusterName: anything,
   electionTimeoutMs: anything,
   heartbeatIntervalMs: anything,
   leaderGraceMs: anything,
@@ -185,7 +185,7 @@ export function serviceSettingsOf(
   ]);
 
   const { secret, tls, revoked, listen, insecure, maxClients, quotaBytes, reserveBytes } = given;
-  const { clusterId, electionTimeoutMs, heartbeatIntervalMs, snapshot, verifyEveryMs } = given;
+  const { clusterName, electionTimeoutMs, heartbeatIntervalMs, snapshot, verifyEveryMs } = given;
   const zone = given.zone ?? (discover === undefined ? undefined : variable("ZONE"));
   const cluster = self ? { members: peers } : others.length > 0 ? { join: others } : {};
   return {
@@ -200,7 +200,7 @@ export function serviceSettingsOf(
       ephemeralDisk:
         given.ephemeralDisk ?? (discover === undefined ? undefined : isEphemeralIn(environment)),
       address,
-      clusterId,
+      clusterName,
       electionTimeoutMs,
       heartbeatIntervalMs,
       leaderGraceMs: given.leaderGraceMs,

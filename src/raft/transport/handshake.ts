@@ -120,7 +120,9 @@ export async function answerHandshake(
   context: TcpContext,
   checkCopy: (introduced: Introduced) => Promise<PeerRefusal | undefined>,
 ): Promise<HandshakeResult> {
-  const [role, magic, version, clusterId, expected, ...identity] = parse(await socket.nextFrame());
+  const [role, magic, version, clusterName, expected, ...identity] = parse(
+    await socket.nextFrame(),
+  );
   if (magic !== MAGIC || version !== WIRE_VERSION) {
     const found = `expected ${MAGIC} with wire version ${WIRE_VERSION}, got ${magic} with ${version}`;
     const reason = `${found}: use the same version of quorate on both sides; the member has ${packageVersion()}`;
@@ -130,8 +132,8 @@ export async function answerHandshake(
   const name = introduced?.peer.name ?? "a client";
   const withdrawn = socket.proof.checkClient(socket.proof.caller.name);
   if (withdrawn !== undefined) return refuse(socket, name, withdrawn);
-  if (clusterId !== context.clusterId && !(role === "client" && clusterId === "")) {
-    return refuse(socket, name, wrongCluster(context, clusterId));
+  if (clusterName !== context.clusterName && !(role === "client" && clusterName === "")) {
+    return refuse(socket, name, wrongCluster(context, clusterName));
   }
   if (introduced !== undefined) {
     const refusal =
@@ -180,12 +182,22 @@ function relayedClient(
 /** Performs the handshake of a member that passes a client on to the member `expected`. Rejects like `greetAs`. */
 export async function greetAsRelay(
   socket: FrameSocket,
-  { clusterId, name }: Pick<TcpContext, "clusterId" | "name">,
+  { clusterName, name }: Pick<TcpContext, "clusterName" | "name">,
   expected: string,
   { process, host, caller }: Omit<AcceptedClient, "type">,
 ): Promise<Introduced> {
   socket.send(
-    message("relay", MAGIC, WIRE_VERSION, clusterId, name, process, host, caller.name, caller.role),
+    message(
+      "relay",
+      MAGIC,
+      WIRE_VERSION,
+      clusterName,
+      name,
+      process,
+      host,
+      caller.name,
+      caller.role,
+    ),
   );
   const answer = await welcomeAt(socket, socket.remote);
   if (answer.peer.name === expected) return answer;
@@ -202,7 +214,7 @@ export async function greetAsPeer(
   expected: string,
 ): Promise<PeerResult> {
   socket.send(
-    message("peer", MAGIC, WIRE_VERSION, context.clusterId, expected, ...fieldsOf(context)),
+    message("peer", MAGIC, WIRE_VERSION, context.clusterName, expected, ...fieldsOf(context)),
   );
   const answer = await answerTo(socket);
   if (answer.type === "refused") return refusedBy(expected, answer.refusal);
@@ -215,19 +227,19 @@ export async function greetAsPeer(
 }
 
 /**
- * Performs the handshake of a client, or only asks who listens at `address`. An empty `clusterId` accepts any cluster.
+ * Performs the handshake of a client, or only asks who listens at `address`. An empty `clusterName` accepts any cluster.
  * Rejects with the code of the `PeerRefusal` if one side refuses the other.
  */
 export async function greetAs(
   role: "client" | "identify",
   socket: FrameSocket,
   address: string,
-  clusterId: string,
+  clusterName: string,
   relayTo?: string,
 ): Promise<Introduced> {
   const leader = relayTo === undefined ? [] : [relayTo];
   socket.send(
-    message(role, MAGIC, WIRE_VERSION, clusterId, (processId ??= randomUUID()), ...leader),
+    message(role, MAGIC, WIRE_VERSION, clusterName, (processId ??= randomUUID()), ...leader),
   );
   return await welcomeAt(socket, address);
 }

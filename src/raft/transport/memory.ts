@@ -186,10 +186,10 @@ export class MemoryNetwork {
     await takeTurn(this.#clock, address, signal);
     if (!this.#listening.has(sender))
       throw new RaftError("RAFT_STOPPED", "the transport is not running");
-    const { name, clusterId } = sender.context;
+    const { name, clusterName } = sender.context;
     const member = this.#reach(name, address);
-    if (member.context.clusterId === clusterId) return member.handler.introduce();
-    const { code, reason } = wrongCluster(member.context, clusterId);
+    if (member.context.clusterName === clusterName) return member.handler.introduce();
+    const { code, reason } = wrongCluster(member.context, clusterName);
     throw new RaftError(code, reason);
   }
 
@@ -391,11 +391,11 @@ export class MemoryTransport implements Transport {
    */
   refuse(other: MemoryTransport): PeerRefusal | undefined {
     const { context, handler, log } = this.#state();
-    const { name, clusterId } = other.context;
+    const { name, clusterName } = other.context;
     const refusal =
-      clusterId === context.clusterId
+      clusterName === context.clusterName
         ? handler.admitPeer(other.handler.introduce())
-        : wrongCluster(context, clusterId);
+        : wrongCluster(context, clusterName);
     if (refusal !== undefined) log.warn(name, `this member refuses ${name}: ${refusal.reason}`);
     return refusal;
   }

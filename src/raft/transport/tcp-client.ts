@@ -28,14 +28,14 @@ export interface TcpClientLinkOptions extends Credentials {
   /** The clock for the handshake timeout. Default: the system clock. */
   readonly clock?: Clock | undefined;
   /** The name of the expected cluster. The link refuses members of other clusters. By default every cluster is accepted. */
-  readonly clusterId?: string | undefined;
+  readonly clusterName?: string | undefined;
 }
 
 const rules: Rules<keyof TcpClientLinkOptions> = {
   dial: anyFunction,
   clock: hasMethods(...clockMethods),
   // In a handshake, an empty id stands for any cluster, so it is refused here.
-  clusterId: identifier,
+  clusterName: identifier,
   ...credentialRules,
 };
 
@@ -80,7 +80,7 @@ export class TcpClientLink implements ClientLink {
     relayTo?: string,
   ): Promise<Connection> {
     if (this.#closed) throw stopped();
-    const { clock, clusterId = "" } = this.#options;
+    const { clock, clusterName = "" } = this.#options;
     const opening = new AbortController();
     this.#open.add(opening);
     const detach = abortWith(signal, opening, address);
@@ -95,7 +95,7 @@ export class TcpClientLink implements ClientLink {
       };
       const open = (host: LookupAddress | undefined, controller: AbortController) =>
         dial(address, { ...options, hosts: host && [host], controller }, async (socket) => {
-          const { peer } = await greetAs("client", socket, address, clusterId, relayTo);
+          const { peer } = await greetAs("client", socket, address, clusterName, relayTo);
           return { connection: new TcpConnection(socket, clock), clusterUid: peer.clusterUid };
         });
       const hosts = options.dial ? [] : await hostsOf(address, clock, opening.signal);

@@ -67,10 +67,10 @@ export function nameIn(id: NodeId): string {
 
 /** Returns the refusal for a caller that expects the cluster `expected`, while this member belongs to a different cluster. */
 export function wrongCluster(
-  { name, clusterId }: Pick<TransportContext, "name" | "clusterId">,
+  { name, clusterName }: Pick<TransportContext, "name" | "clusterName">,
   expected: string | undefined,
 ): PeerRefusal {
-  const reason = `${name} belongs to cluster ${clusterId}, not ${expected}`;
+  const reason = `${name} belongs to cluster ${clusterName}, not ${expected}`;
   return { code: "RAFT_WRONG_CLUSTER", reason };
 }
 

@@ -7,7 +7,7 @@ import { isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
 
 /** Options of `connect`. `endpoints` is required. */
 export interface ConnectOptions
-  extends ClientOptions, Pick<TcpClientLinkOptions, "secret" | "tls" | "clusterId"> {}
+  extends ClientOptions, Pick<TcpClientLinkOptions, "secret" | "tls" | "clusterName"> {}
 
 /** The client of the store that `connect` returns. */
 export interface Connected extends Client {
@@ -29,10 +29,10 @@ const OWN_LINK =
 export function connect(options: string | readonly string[] | ConnectOptions): Connected {
   const isShort = !isObject(options) || Array.isArray(options);
   const given = isShort ? { endpoints: options } : options;
-  const { secret, tls, clusterId, ...rest } = given as ConnectOptions;
-  if (rest.link !== undefined && (secret ?? tls ?? clusterId) !== undefined)
-    throwIfInvalid(["link excludes secret, tls and clusterId"]);
-  const link = rest.link ?? new TcpClientLink({ secret, tls, clusterId, clock: rest.clock });
+  const { secret, tls, clusterName, ...rest } = given as ConnectOptions;
+  if (rest.link !== undefined && (secret ?? tls ?? clusterName) !== undefined)
+    throwIfInvalid(["link excludes secret, tls and clusterName"]);
+  const link = rest.link ?? new TcpClientLink({ secret, tls, clusterName, clock: rest.clock });
   return Object.assign(Client.connect({ ...rest, link }), {
     setCredentials: (changes: Credentials) =>
       new Promise<void>((resolve) => {

@@ -12,8 +12,8 @@ import { encodeCommand, STORE_NAME } from "../../store/protocol/commands.ts";
 
 /** The first member of a new cluster. */
 export interface FirstMember {
-  /** The option `clusterId` of the member, which is "quorate" by default. */
-  readonly clusterId: string;
+  /** The option `clusterName` of the member, which is "quorate" by default. */
+  readonly clusterName: string;
   /** The option `id` of the member. */
   readonly id: string;
   /** The address (`host:port`) at which other members and clients reach this member. */

@@ -22,7 +22,7 @@ export interface LogRange {
 /** The result of `readLog`: the state that the member would start with, and the selected log entries. */
 export interface LogContent {
   readonly id: string;
-  readonly clusterId: string;
+  readonly clusterName: string;
   readonly stateMachine: string;
   readonly currentTerm: number;
   readonly votedFor: string | undefined;
@@ -107,7 +107,7 @@ function summaryOf({ header, state, damage }: LogInspection): Omit<LogContent, "
   const { votedFor, currentTerm, commitIndex } = hardState;
   return {
     id: header.name,
-    clusterId: header.clusterId,
+    clusterName: header.clusterName,
     stateMachine: header.stateMachine,
     currentTerm,
     votedFor: votedFor === undefined ? undefined : nameOf(votedFor),

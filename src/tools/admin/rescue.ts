@@ -190,9 +190,9 @@ async function storageOf(member: StoppedMember): Promise<Exclude<StoppedMember, 
   const log = existsSync(join(member, "log")) ? await readLog(member, { limit: 1 }) : undefined;
   if (log === undefined || (log.id === "" && log.damage.length === 0))
     throw new RaftError("RAFT_CHANGE_UNSAFE", `${member} contains no data of a member`);
-  const { clusterId, id: name, stateMachine } = log;
+  const { clusterName, id: name, stateMachine } = log;
   const storage = new LogStorage(readOnlyFolder(member), { segmentBytes: 0 });
-  return { clusterId, name, stateMachine, storage };
+  return { clusterName, name, stateMachine, storage };
 }
 
 /** Returns the instances that answer. Adds a line to `problems` for each address that leads to no data. */

@@ -17,7 +17,7 @@ export const DEFAULT_ENDPOINTS: readonly string[] = [0, 1, 2].map(
   (offset) => `127.0.0.1:${DEFAULT_BASE_PORT + offset}`,
 );
 
-const DEFAULT_CLUSTER_ID = "quorate";
+const DEFAULT_CLUSTER_NAME = "quorate";
 
 const DEFAULT_TIMEOUT_MS = 5000;
 
@@ -80,9 +80,9 @@ export function timeoutOption(other = ""): Parsed<"--timeout <MS>", number> {
   return integerOption("--timeout <MS>", text, DURATION);
 }
 
-export function clusterIdOption(): Parsed<"--cluster-id <ID>", string, string> {
+export function clusterNameOption(): Parsed<"--cluster-name <NAME>", string, string> {
   const text = "name of the cluster; members with another one are refused";
-  return textOption("--cluster-id <ID>", text).default<string>(DEFAULT_CLUSTER_ID);
+  return textOption("--cluster-name <NAME>", text).default<string>(DEFAULT_CLUSTER_NAME);
 }
 
 /** Returns an option for an integer within bounds. */

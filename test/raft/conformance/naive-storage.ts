@@ -73,8 +73,9 @@ export class NaiveStorage implements Storage {
     if (disk.owner !== undefined) throw new RaftError("RAFT_DATA_IN_USE", "in use");
     this.isUsed = true;
     disk.identity ??= identity;
-    const { clusterId, name, newStorageId: storageId } = disk.identity;
-    if (clusterId !== identity.clusterId) throw new RaftError("RAFT_WRONG_CLUSTER", clusterId);
+    const { clusterName, name, newStorageId: storageId } = disk.identity;
+    if (clusterName !== identity.clusterName)
+      throw new RaftError("RAFT_WRONG_CLUSTER", clusterName);
     if (name !== identity.name) throw new RaftError("RAFT_WRONG_NODE", name);
     if (disk.identity.stateMachine !== identity.stateMachine)
       throw new RaftError("RAFT_WRONG_CLUSTER", identity.stateMachine);

@@ -434,8 +434,8 @@ const MISTAKES: readonly (readonly [
     "accepts the data of another member or cluster",
     class extends NaiveStorage {
       override open(identity: StorageIdentity): Promise<OpenedStorage> {
-        const { clusterId, name } = this.disk.identity ?? identity;
-        return super.open({ ...identity, clusterId, name });
+        const { clusterName, name } = this.disk.identity ?? identity;
+        return super.open({ ...identity, clusterName, name });
       }
     },
   ],

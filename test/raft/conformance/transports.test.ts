@@ -380,11 +380,11 @@ const MISTAKES: readonly (readonly [
     },
   ],
   [
-    "ignores cluster ids",
+    "ignores cluster names",
     "transport: a member of another cluster is refused",
     class extends MemoryTransport {
       override start(context: TransportContext, handler: TransportHandler): Promise<void> {
-        return super.start({ ...context, clusterId: "any" }, handler);
+        return super.start({ ...context, clusterName: "any" }, handler);
       }
     },
   ],

@@ -509,7 +509,7 @@ describe("rule 146: the state of another log", () => {
     const disk = new MemoryDisk();
     const storage = new LogStorage(disk.folder(), { segmentBytes: 4096 });
     await storage.open({
-      clusterId: "quorate",
+      clusterName: "quorate",
       name: "n2",
       stateMachine: UNNAMED,
       newStorageId: "0".repeat(32),

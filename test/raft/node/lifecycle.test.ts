@@ -22,7 +22,7 @@ test("status returns the leader, the positions in the log and the progress of ea
   expect(leader.status()).toMatchObject({
     id: leader.id,
     role: "leader",
-    clusterId: "quorate",
+    clusterName: "quorate",
     address: `${leader.id}:1`,
     leaderHint: { id: leader.id, address: `${leader.id}:1` },
     commitIndex: index,
@@ -264,7 +264,7 @@ test("a start that fails closes what it has opened, and nothing else @slow", asy
   expect(locked).toEqual({ code: "RAFT_DATA_IN_USE", closed: [] });
   await cluster.shutDown("n1");
   const otherCluster = await failedStart(cluster, memoryStorage(disk), at("n1:1"), {
-    clusterId: "other",
+    clusterName: "other",
   });
   expect(otherCluster).toEqual({ code: "RAFT_WRONG_CLUSTER", closed: [] });
   const other = await failedStart(cluster, memoryStorage(disk), at("n1:1"), { id: "n2" });

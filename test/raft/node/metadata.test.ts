@@ -107,7 +107,7 @@ describe("the session of a client", () => {
     await write(3);
 
     const disk = new MemoryDisk();
-    const firstMember = { clusterId: "quorate", name: "n1", address: "n1:1" };
+    const firstMember = { clusterName: "quorate", name: "n1", address: "n1:1" };
     const options = { wallTime: 1e12, random: cluster.random };
     await clock.settle(bootstrapFrom(memoryStorage(disk), firstMember, captured, options));
     const next = await start(1);

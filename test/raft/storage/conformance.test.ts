@@ -86,7 +86,7 @@ test.each(["piecemeal", "late"])("the kills find a storage that writes %s @slow"
   await expect(kill(kind)).rejects.toThrow(/after [1-9]\d* kills.*(?:missing|lost)/);
 });
 
-const IDENTITY = { clusterId: "c", name: "a", stateMachine: "s", newStorageId: "1" };
+const IDENTITY = { clusterName: "c", name: "a", stateMachine: "s", newStorageId: "1" };
 
 function levelIn(folder: string) {
   const db = new Level(folder);

@@ -12,7 +12,7 @@ import { emptySnapshot } from "../../../src/raft/core/log.ts";
 import type { StorageIdentity } from "../../../src/raft/interfaces/storage.ts";
 
 export const identity: StorageIdentity = {
-  clusterId: "cluster",
+  clusterName: "cluster",
   name: "a",
   stateMachine: "quorate/kv",
   newStorageId: "store-1",

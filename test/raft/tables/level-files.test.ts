@@ -344,7 +344,7 @@ test("the backup of a member that has stopped before the move has the records of
   await copy(from, to);
   const storage = memoryStorage();
   const { state } = await storage.open({
-    clusterId: "c",
+    clusterName: "c",
     name: "n",
     stateMachine: "m",
     newStorageId: "0".repeat(32),

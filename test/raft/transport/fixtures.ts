@@ -63,7 +63,7 @@ class TestLogger implements Logger {
 
 export interface NodeOptions {
   readonly clock?: Clock;
-  readonly clusterId?: string;
+  readonly clusterName?: string;
   /** The storage id, which is the second part of the node id. */
   readonly store?: string;
   readonly maxClients?: number;
@@ -111,11 +111,11 @@ export class TestNode {
 
   static async start(name: string, options: NodeOptions = {}): Promise<TestNode> {
     const node = new TestNode(name, options);
-    const { clusterId = "cluster", clock = systemClock, random = () => 0.5 } = options;
+    const { clusterName = "cluster", clock = systemClock, random = () => 0.5 } = options;
     const { address = "127.0.0.1:0" } = options;
     const { id: nodeId, logger } = node;
     await node.transport.start(
-      { clusterId, name, nodeId, address, clock, random, logger },
+      { clusterName, name, nodeId, address, clock, random, logger },
       {
         onMessage: (message) => node.received.add(message),
         onProgress: (from) => node.parts.add(from),

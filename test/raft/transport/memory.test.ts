@@ -22,13 +22,13 @@ class World {
   async start(
     name: string,
     handler: Partial<TransportHandler> = {},
-    clusterId = "c",
+    clusterName = "c",
   ): Promise<MemoryTransport> {
     const transport = this.network.transport();
     const nodeId = `${name}/a`;
     const { clock } = this;
     await transport.start(
-      { clusterId, name, nodeId, address: name, clock, random: () => 0.5, logger: silentLogger },
+      { clusterName, name, nodeId, address: name, clock, random: () => 0.5, logger: silentLogger },
       {
         onMessage: (message) => {
           if (message.type === "Heartbeat") this.rounds.push(message.round);

@@ -109,7 +109,7 @@ test.each([
   const stated = { host: "", process: "", caller: { name: "root", role: "operator" } } as const;
 
   const opening = dial(n2.address, options, (socket) =>
-    greetAsRelay(socket, { clusterId: "cluster", name: "n1" }, "n2", stated),
+    greetAsRelay(socket, { clusterName: "cluster", name: "n1" }, "n2", stated),
   );
 
   await expect(opening).rejects.toMatchObject({ code: "RAFT_WRONG_NODE" });

@@ -28,10 +28,10 @@ const OF_TRANSPORTS: readonly Refused[] = [
 
 const OF_LINKS: readonly Refused[] = [
   [{ clock: 5 }, "clock must be an object with the methods", "not 5"],
-  [{ clusterId: 5 }, "clusterId must be a string of 1 to 64 characters", "5"],
+  [{ clusterName: 5 }, "clusterName must be a string of 1 to 64 characters", "5"],
   // In a handshake, an empty id stands for any cluster.
-  [{ clusterId: "" }, "clusterId must be", '""'],
-  [{ clusterId: "c".repeat(65) }, "clusterId must be"],
+  [{ clusterName: "" }, "clusterName must be", '""'],
+  [{ clusterName: "c".repeat(65) }, "clusterName must be"],
 ];
 
 describe.each([
@@ -58,7 +58,7 @@ describe.each([
 
 test("TCP options that are undefined have their defaults", () => {
   const tls = undefined;
-  expect(() => new TcpClientLink({ tls, clock: undefined, clusterId: undefined })).not.toThrow();
+  expect(() => new TcpClientLink({ tls, clock: undefined, clusterName: undefined })).not.toThrow();
   const rest = { listen: undefined, insecure: undefined, maxClients: undefined };
   expect(() => new TcpTransport({ tls, ...rest })).not.toThrow();
 });

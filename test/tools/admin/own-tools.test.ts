@@ -46,7 +46,7 @@ test("a backup of a member becomes a new cluster, but never replaces the data in
   expect(await member.diagnostics()).toMatchObject({ status: { id: "n1" } });
   await writeBackup(file, { ...(await member.backup()), createdAt: Date.now() });
   await node.stop();
-  const firstMember = { clusterId: "quorate", id: "n1", address };
+  const firstMember = { clusterName: "quorate", id: "n1", address };
   const before = await readLog(old, { limit: 10 });
 
   await expect(
@@ -63,7 +63,7 @@ test("the folder of a stopped member can be checked, and becomes a new cluster",
   await node.stop();
   expect(await verifyLog(old)).toMatchObject({ id: "n1", damage: [], failure: undefined });
 
-  const firstMember = { clusterId: "quorate", id: "n1", address };
+  const firstMember = { clusterName: "quorate", id: "n1", address };
   const rescue = (lost: [] | "all") =>
     rescueStopped([old], { lost }, (backup) =>
       bootstrapCluster(fileStorage(join(folder, "new")), firstMember, backup),

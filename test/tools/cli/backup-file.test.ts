@@ -142,7 +142,7 @@ test.each([
   ["--data --json", "--data needs a value"],
   ["--id n1 --data data --address --json", "--address must be host:port"],
   ["--data data --address localhost:7000 --id --json", "--id needs a value"],
-  ["--data data --cluster-id --json", "--cluster-id needs"],
+  ["--data data --cluster-name --json", "--cluster-name needs"],
 ])("bootstrap refuses the options %s", async (options, message) => {
   await expect(run(["bootstrap", "--backup", path, ...options.split(" ")])).rejects.toThrow(
     message,

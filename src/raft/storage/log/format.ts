@@ -39,7 +39,7 @@ const ZEROS = Buffer.alloc(64 * 1024);
 export interface SegmentHeader {
   /** Segments have consecutive numbers from 1. */
   readonly number: number;
-  readonly clusterId: string;
+  readonly clusterName: string;
   /** Name of the member. */
   readonly name: string;
   readonly storageId: string;
@@ -84,8 +84,8 @@ export interface Change {
 }
 
 export function encodeHeader(header: SegmentHeader): Uint8Array {
-  const { number, clusterId, name, storageId, stateMachine } = header;
-  const bytes = encodeBlock(encode([VERSION, number, clusterId, name, storageId, stateMachine]));
+  const { number, clusterName, name, storageId, stateMachine } = header;
+  const bytes = encodeBlock(encode([VERSION, number, clusterName, name, storageId, stateMachine]));
   if (bytes.length > HEADER_BYTES)
     throw new RangeError("the names of the cluster and the member are too long");
   return bytes;
@@ -95,11 +95,11 @@ export function encodeHeader(header: SegmentHeader): Uint8Array {
 export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
   const body = bodyIn(bytes);
   if (body === undefined) return undefined;
-  const [version, number, clusterId, name, storageId, stateMachine] = arrayFrom(decode(body));
+  const [version, number, clusterName, name, storageId, stateMachine] = arrayFrom(decode(body));
   verifyVersion("the log", version, VERSION);
   return {
     number: naturalFrom(number),
-    clusterId: stringFrom(clusterId),
+    clusterName: stringFrom(clusterName),
     name: stringFrom(name),
     storageId: stringFrom(storageId),
     stateMachine: stringFrom(stateMachine),

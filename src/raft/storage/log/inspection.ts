@@ -51,7 +51,7 @@ export class LogInspection {
     return (
       this.#reader.header ?? {
         number: 0,
-        clusterId: "",
+        clusterName: "",
         name: "",
         storageId: "",
         stateMachine: "",
@@ -79,7 +79,7 @@ export class LogInspection {
 
   /** Runs the checks of a member's startup, and reads the snapshot. Returns the error that would keep the member from starting, if any. */
   async verify(): Promise<RaftError | undefined> {
-    const { clusterId, name, storageId, stateMachine } = this.header;
+    const { clusterName, name, storageId, stateMachine } = this.header;
     const folder = this.#folder;
     const names = await folder.list();
     // The member would create a new log.
@@ -87,7 +87,7 @@ export class LogInspection {
     const snapshots = new Snapshots({ folder, storageId, later: async () => {} });
     try {
       const log = await recoverLog(folder, names, {
-        clusterId,
+        clusterName,
         name,
         stateMachine,
         newStorageId: "",

@@ -50,13 +50,13 @@ export async function recoverLog(
 }
 
 export function compareIdentity(
-  { clusterId, name, stateMachine }: Omit<StorageIdentity, "newStorageId">,
+  { clusterName, name, stateMachine }: Omit<StorageIdentity, "newStorageId">,
   expected: StorageIdentity,
 ): void {
-  if (clusterId !== expected.clusterId) {
+  if (clusterName !== expected.clusterName) {
     throw new RaftError(
       "RAFT_WRONG_CLUSTER",
-      `this data belongs to cluster "${clusterId}", not to "${expected.clusterId}"`,
+      `this data belongs to cluster "${clusterName}", not to "${expected.clusterName}"`,
     );
   }
   if (name !== expected.name) {

@@ -151,9 +151,9 @@ export class LogStorage implements Storage {
     // The guard comes first, because a log without a guard counts as damaged.
     const guard = await Guard.of(log, folder, names, identity.newStorageId);
     const { storageId } = guard;
-    const { clusterId, name, stateMachine } = identity;
+    const { clusterName, name, stateMachine } = identity;
     const segmentBytes = (): number => (this.#meter ?? this.#settings).segmentBytes;
-    const settings = { segmentBytes, log: { clusterId, name, storageId, stateMachine } };
+    const settings = { segmentBytes, log: { clusterName, name, storageId, stateMachine } };
     const segments = new Segments(folder, settings, log.segments);
     const later = (change: () => Promise<void>): Promise<void> => segments.later(change);
     const snapshots = new Snapshots({ folder, storageId, later });

@@ -25,7 +25,7 @@ import {
   addresses,
   asClient,
   clientSettings,
-  clusterIdOption,
+  clusterNameOption,
   DEFAULT_BASE_PORT,
   fileFrom,
   textOption,
@@ -45,7 +45,7 @@ const RETRY_MS = 500;
 /** Reads the backup from its beginning. */
 type ReadBackup = () => Promise<CapturedState>;
 
-type FolderFlags = ClientFlags & Pick<FirstMember, "clusterId"> & Partial<FirstMember>;
+type FolderFlags = ClientFlags & Pick<FirstMember, "clusterName"> & Partial<FirstMember>;
 
 export function bootstrap(command: Command): void {
   const choice = "run or pause the jobs and schedules of the backup; required if it has any";
@@ -71,7 +71,7 @@ afterwards. For the first of several fixed members, also give --id and --address
     .addOption(textOption("--data <DIR>", "folder of the first member; it must have no data yet"))
     .addOption(textOption("--id <ID>", "with --data: id of the member"))
     .option("--address <HOST:PORT>", "with --data: address at which members and clients reach it")
-    .addOption(clusterIdOption())
+    .addOption(clusterNameOption())
     .action(async (name, { backup, jobs, data, ...flags }) => {
       if (name !== undefined && (data ?? flags.id ?? flags.address) === undefined) {
         if (backup !== undefined)
@@ -149,15 +149,17 @@ function bootstrapIn(
   flags: FolderFlags,
 ): Promise<void> {
   // A cluster of one replaces this address at its start.
-  const { clusterId, id = "n1", address: given = `127.0.0.1:${DEFAULT_BASE_PORT}` } = flags;
+  const { clusterName, id = "n1", address: given = `127.0.0.1:${DEFAULT_BASE_PORT}` } = flags;
   const isAlone = flags.address === undefined;
   if (!isAlone && flags.id === undefined) throw new UsageError("--address needs --id");
   throwIfInvalid(identifier("--id", id));
   const [address = ""] = addresses("--address", given);
   return withChecked(file, jobs, async (read) => {
-    await writeFolder(folder, { clusterId, id, address }, isAlone, read).catch((error: unknown) => {
-      throw storageFailure(error, `cannot write the data to ${folder}`);
-    });
+    await writeFolder(folder, { clusterName, id, address }, isAlone, read).catch(
+      (error: unknown) => {
+        throw storageFailure(error, `cannot write the data to ${folder}`);
+      },
+    );
     if (flags.json) return print(JSON.stringify({ members: [{ id, address }] }));
     print(
       `${id} is the only member of a new cluster, with the data in ${folder}. Start it as before.`,

@@ -58,11 +58,11 @@ async function show(path: string, { from, limit, ...flags }: LogFlags): Promise<
 }
 
 function headOf(content: LogContent): readonly string[] {
-  const { id, clusterId, stateMachine, currentTerm, votedFor, members } = content;
+  const { id, clusterName, stateMachine, currentTerm, votedFor, members } = content;
   const { firstIndex, lastIndex, commitIndex, snapshotIndex } = content;
   const range = lastIndex < firstIndex ? "none" : `${firstIndex} to ${lastIndex}`;
   return table([
-    ["member", `${id} of the cluster ${JSON.stringify(clusterId)}`],
+    ["member", `${id} of the cluster ${JSON.stringify(clusterName)}`],
     ["state machine", stateMachine ?? "unknown"],
     [
       "term",

@@ -168,14 +168,14 @@ describe("a recovery is refused", () => {
 async function recoveredFrom(old: Cluster, name: string, seed = 9): Promise<MemoryDisk> {
   const storage = memoryStorage(old.server(name).disk);
   const { state } = await storage.open({
-    clusterId: "quorate",
+    clusterName: "quorate",
     name,
     stateMachine: "unnamed",
     newStorageId: "",
   });
   const captured = await backupOfStorage(storage, state, "unnamed");
   const disk = new MemoryDisk();
-  const firstMember = { clusterId: "quorate", name, address: `${name}:1` };
+  const firstMember = { clusterName: "quorate", name, address: `${name}:1` };
   const options = { wallTime: WALL_TIME, random: seededRandom(seed) };
   await bootstrapFrom(memoryStorage(disk), firstMember, captured, options);
   await storage.close();
@@ -197,7 +197,7 @@ async function recovered(everyEntries: number) {
 /** Creates a cluster, and returns the state of its storage. */
 async function bootstrapped(last: EntryId, wallTime: number, seed = 1): Promise<EntryId> {
   const disk = new MemoryDisk();
-  const firstMember = { clusterId: "quorate", name: "n1", address: "n1:1" };
+  const firstMember = { clusterName: "quorate", name: "n1", address: "n1:1" };
   const captured = {
     ...last,
     stateMachine: "unnamed",
@@ -211,7 +211,7 @@ async function bootstrapped(last: EntryId, wallTime: number, seed = 1): Promise<
   });
   const storage = memoryStorage(disk);
   const { state } = await storage.open({
-    clusterId: "quorate",
+    clusterName: "quorate",
     name: "n1",
     stateMachine: "unnamed",
     newStorageId: "",
@@ -405,7 +405,7 @@ describe("a new cluster", () => {
       })),
     );
     const disk = new MemoryDisk();
-    const firstMember = { clusterId: "quorate", name: "n1", address: "n1:1" };
+    const firstMember = { clusterName: "quorate", name: "n1", address: "n1:1" };
     const captured = {
       stateMachine: "quorate/kv",
       clusterUid: "u",

@@ -18,7 +18,7 @@ function chunkOf(index: number, chunk: number, term = 3): SnapshotChunk {
 /** Passes the chunks to a receiver one by one. Returns its responses as "index of the snapshot: next chunk". */
 async function answersTo(...chunks: readonly SnapshotChunk[]): Promise<readonly string[]> {
   const storage = memoryStorage();
-  await storage.open({ clusterId: "c", name: "b", stateMachine: "m", newStorageId: "s" });
+  await storage.open({ clusterName: "c", name: "b", stateMachine: "m", newStorageId: "s" });
   const answers: string[] = [];
   const staging: Promise<unknown>[] = [];
   const settings = {

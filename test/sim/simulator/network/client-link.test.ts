@@ -62,7 +62,7 @@ async function rig(): Promise<Rig> {
     }),
   };
   const context = {
-    clusterId: "c",
+    clusterName: "c",
     name: idOf(0),
     nodeId: `${idOf(0)}/s`,
     address: addressOf(0),

@@ -81,7 +81,7 @@ async function rig(model: Partial<NetworkModel> = {}): Promise<Rig> {
 
 function contextOf(slot: number, store: string): TransportContext {
   return {
-    clusterId: "c",
+    clusterName: "c",
     name: idOf(slot),
     nodeId: `${idOf(slot)}/${store}`,
     address: addressOf(slot),

@@ -155,7 +155,7 @@ describe("another cluster", () => {
     expect(cluster.frames.filter(({ node }) => node === "n1")).toEqual([]);
   });
 
-  test("a call fails with both cluster ids while only the other cluster answers", async () => {
+  test("a call fails with both cluster uids while only the other cluster answers", async () => {
     const { clock, cluster, client } = setUp({ endpoints: ["n1:1"] });
     await outcome(clock, client.put("k", "v"));
     cluster.strays.add("n1");

@@ -63,8 +63,8 @@ describe("reasons for which a write rejects at once", () => {
   });
 
   test("a write rejects at once if the node belongs to another cluster", async () => {
-    const node = await TestNode.start("n1", { clusterId: "green" });
-    const error = await failedWrite(node.address, { clusterId: "blue" });
+    const node = await TestNode.start("n1", { clusterName: "green" });
+    const error = await failedWrite(node.address, { clusterName: "blue" });
     expect(error).toMatchObject({ code: "RAFT_WRONG_CLUSTER", outcome: "rejected" });
     expect(error.message).toContain("n1 belongs to cluster green, not blue");
   });

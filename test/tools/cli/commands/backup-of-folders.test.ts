@@ -15,7 +15,7 @@ const SMALL = { segmentBytes: 65_536 };
 const STORAGE_ID = "0123456789abcdef0123456789abcdef";
 
 function identityOf(name: string, stateMachine = "quorate/kv") {
-  return { clusterId: "quorate", name, stateMachine, newStorageId: STORAGE_ID };
+  return { clusterName: "quorate", name, stateMachine, newStorageId: STORAGE_ID };
 }
 
 function put(index: number) {

@@ -128,7 +128,7 @@ async function answering(
   const logger = { info: () => undefined, warn: () => undefined, error: () => undefined };
   const identity = { name: "n1", nodeId: "n1/6f2a91c0", address: "127.0.0.1:0" };
   await transport.start(
-    { clusterId: "quorate", ...identity, clock: systemClock, random: () => 0.5, logger },
+    { clusterName: "quorate", ...identity, clock: systemClock, random: () => 0.5, logger },
     {
       onMessage: () => undefined,
       introduce: () => ({
