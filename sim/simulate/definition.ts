@@ -46,7 +46,7 @@ export interface SimulateDefinitionOptions<
   readonly stateMachine: CheckedDefinition<State, Commands, Previous, Schemas>;
   /**
    * Like `SimulateOptions.workload`, with the calls of `replicate`. If a release adds or removes a command, the workload need not catch its
-   * `RAFT_OTHER_RELEASE`. That error then ends the call of the workload.
+   * `RAFT_VERSION_MISMATCH`. That error then ends the call of the workload.
    */
   readonly workload: (
     client: Omit<SimulatedClient<StateMachine, Model>, "propose" | "read"> &
@@ -115,7 +115,7 @@ export function definitionWorkload(
     const expected = new Set<unknown>();
     const propose: typeof calls.propose = (name, ...rest) =>
       calls.propose(name, ...rest).catch((error: unknown) => {
-        if (isRaftError(error, "RAFT_OTHER_RELEASE") && addedOrRemoved.has(name))
+        if (isRaftError(error, "RAFT_VERSION_MISMATCH") && addedOrRemoved.has(name))
           expected.add(error);
         throw error;
       });

@@ -17,7 +17,7 @@ test("seeds with exceptions and a switch violate no property @slow", async () =>
   }
 
   expect(errors).toContain("RAFT_APPLY_FAILED");
-  expect(errors).toContain("RAFT_OTHER_RELEASE");
+  expect(errors).toContain("RAFT_VERSION_MISMATCH");
 });
 
 test("seeds with changed code keep what was acknowledged, and the operator follows advice @slow", async () => {

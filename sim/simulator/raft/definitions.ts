@@ -329,7 +329,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       const mayLack = versions.some((each) => !this.#program.namesIn(each).includes(name));
       const isRight =
         (isRaftError(error, "RAFT_INVALID_COMMAND") && input.isInvalid) ||
-        (isRaftError(error, "RAFT_OTHER_RELEASE") && mayLack);
+        (isRaftError(error, "RAFT_VERSION_MISMATCH") && mayLack);
       if (isRight && (isRemote || error.outcome === "rejected")) throw error;
       return this.#onError(who, replica, error);
     });

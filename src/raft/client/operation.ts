@@ -363,7 +363,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_STATE_DAMAGED: "give up",
   RAFT_FORBIDDEN: "give up",
   RAFT_LOST: "give up",
-  RAFT_OTHER_RELEASE: "give up",
+  RAFT_VERSION_MISMATCH: "give up",
   RAFT_FULL: "give up",
   RAFT_CONFLICT: "give up",
   RAFT_OVERLOADED: "wait",

@@ -143,7 +143,7 @@ export class Machine {
   }
 
   /**
-   * Returns the payload of a call, with the output of its schema. Throws `RAFT_INVALID_COMMAND`, or `RAFT_OTHER_RELEASE` if no version from
+   * Returns the payload of a call, with the output of its schema. Throws `RAFT_INVALID_COMMAND`, or `RAFT_VERSION_MISMATCH` if no version from
    * the present one on has this name. Only the log can tell whether a later version is active.
    */
   parse(name: string, input: unknown): string {
@@ -159,7 +159,7 @@ export class Machine {
       throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
     }
     const line = lineOf(name, command && output, command !== undefined);
-    if (command === undefined) throw rejection("RAFT_OTHER_RELEASE", this.#lacks(name));
+    if (command === undefined) throw rejection("RAFT_VERSION_MISMATCH", this.#lacks(name));
     return MARK.parsed + line;
   }
 
@@ -275,7 +275,7 @@ export class Machine {
     const { name, input } = command;
     // `assertFits` has made sure that the code has the names in the log.
     const run = this.definition.commands.get(name)?.run;
-    if (run === undefined) return errorLine("RAFT_OTHER_RELEASE", "rejected", this.#lacks(name));
+    if (run === undefined) return errorLine("RAFT_VERSION_MISMATCH", "rejected", this.#lacks(name));
     const info = this.#infoOf(entry);
     const { index } = info;
     let result: string;

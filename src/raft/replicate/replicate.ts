@@ -53,7 +53,7 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
    *
    * - the `Refusal` of the command, or `RAFT_APPLY_FAILED` after any other exception;
    * - `RAFT_INVALID_COMMAND` if the input cannot be stored or does not fit its schema;
-   * - `RAFT_OTHER_RELEASE` if the active version has no such command. It then has no effect.
+   * - `RAFT_VERSION_MISMATCH` if the active version has no such command. It then has no effect.
    */
   propose<Name extends keyof Commands & string>(
     this: void,

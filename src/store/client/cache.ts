@@ -56,7 +56,7 @@ export async function loadCache<Value>(
  * While the cluster is unavailable or cannot be reached, the cache keeps the last values that it has received. Then it continues by
  * itself. If the cluster was replaced or rolled back, the cache loads all keys again.
  *
- * While its table has a row that this code cannot migrate, each read throws `RAFT_OTHER_RELEASE`, because the values would stay stale.
+ * While its table has a row that this code cannot migrate, each read throws `RAFT_VERSION_MISMATCH`, because the values would stay stale.
  */
 export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Disposable {
   readonly #calls: Calls;
@@ -187,7 +187,7 @@ export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Di
         this.#failure = undefined;
         hasWarned = false;
       } catch (error) {
-        if (isRaftError(error, "RAFT_OTHER_RELEASE")) this.#failure = error;
+        if (isRaftError(error, "RAFT_VERSION_MISMATCH")) this.#failure = error;
         // All members have refused this client, their answers are invalid, or the keys change too fast to be loaded now.
         if (!hasWarned && !this.#failure && !signal.aborted) warn(messageOf(error));
         hasWarned = true;

@@ -100,7 +100,7 @@ export class NearbyQueries {
   ): Promise<Value> {
     return this.#calls.read(query, accept, options).catch(async (refusal: unknown) => {
       if (
-        !isRaftError(refusal, "RAFT_OTHER_RELEASE") &&
+        !isRaftError(refusal, "RAFT_VERSION_MISMATCH") &&
         !isRaftError(refusal, "RAFT_INVALID_COMMAND")
       )
         throw refusal;

@@ -237,7 +237,7 @@ export async function callModule(
 }
 
 /** The errors which suggest that a name is that of a command. */
-const NO_QUERY = ["RAFT_INVALID_COMMAND", "RAFT_OTHER_RELEASE", "RAFT_TOO_LARGE"];
+const NO_QUERY = ["RAFT_INVALID_COMMAND", "RAFT_VERSION_MISMATCH", "RAFT_TOO_LARGE"];
 
 function valueOf(outcome: CallOutcome): PlainValue | undefined {
   if (outcome.type === "returned")

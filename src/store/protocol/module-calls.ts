@@ -54,10 +54,10 @@ export type Read = Accepted<typeof readRule>;
 const REASONS = {
   index: "RAFT_NOT_READY",
   expiry: "RAFT_NOT_READY",
-  release: "RAFT_OTHER_RELEASE",
+  release: "RAFT_VERSION_MISMATCH",
   conflict: "RAFT_CONFLICT",
   format: "RAFT_FORMAT_VERSION",
-  leader: "RAFT_OTHER_RELEASE",
+  leader: "RAFT_VERSION_MISMATCH",
 } as const;
 
 const outcome = variants({

@@ -61,7 +61,7 @@ export interface TestCluster extends Client {
   /**
    * Restarts the members one after the other with these modules, like `killLeader`. `members` (1 to 3) limits how many are restarted,
    * always starting with the same member. `members: 1` is a canary, and with `members: 2` a release usually becomes active. To roll back, deploy the former modules. Rejects with
-   * `RAFT_INVALID_OPTION`. If a member is held, it halts like a platform, and rejects with `RAFT_OTHER_RELEASE` and the findings. The check of
+   * `RAFT_INVALID_OPTION`. If a member is held, it halts like a platform, and rejects with `RAFT_VERSION_MISMATCH` and the findings. The check of
    * a default takes a second for each member.
    */
   deploy(modules: readonly Module[], options?: { readonly members?: number }): Promise<void>;

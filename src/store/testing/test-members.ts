@@ -97,7 +97,7 @@ export class TestMembers {
       if (member !== undefined) await this.#restart(member);
       const why = whyHeld(id);
       if (why !== undefined)
-        throw new RaftError("RAFT_OTHER_RELEASE", `the rollout halts at ${id}, because ${why}`);
+        throw new RaftError("RAFT_VERSION_MISMATCH", `the rollout halts at ${id}, because ${why}`);
     }
   }
 

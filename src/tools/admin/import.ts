@@ -79,7 +79,7 @@ interface Item {
 
 /**
  * Checks the whole file, and then imports it. Rejects with `RAFT_INVALID_COMMAND` and changes nothing if a line is invalid, if the file is
- * incomplete, or if an index would refuse a row. Rejects likewise with `RAFT_OTHER_RELEASE` if a row has other migrations than its table.
+ * incomplete, or if an index would refuse a row. Rejects likewise with `RAFT_VERSION_MISMATCH` if a row has other migrations than its table.
  *
  * Later failures reject like a write, and you can call `importFile`
  * again to resume. The `outcome` is `"unknown"` if a part was imported. The export of another cluster also raises the fencing tokens, which
@@ -191,7 +191,7 @@ async function checkMigrations(db: Client, samples: Iterable<Sample>): Promise<v
     if (migration === undefined) throw badLine(line, unlabelled(prefix, last.get(prefix) ?? ""));
     const text = `line ${line}: the last migration of the row is ${migration || "none"}, but that of ${prefix} is ${last.get(prefix) ?? "none"}`;
     throw rejection(
-      "RAFT_OTHER_RELEASE",
+      "RAFT_VERSION_MISMATCH",
       `${text}: deploy the newest modules, and pass them to the import with --modules`,
     );
   }

@@ -141,7 +141,7 @@ test("a name that every object inherits is no command", async () => {
 
   for (const name of INHERITED)
     await expect(propose(1, name)).rejects.toMatchObject({
-      code: "RAFT_OTHER_RELEASE",
+      code: "RAFT_VERSION_MISMATCH",
       outcome: "rejected",
       message: `version 1 is active, and has no command "${name}"`,
     });
@@ -247,7 +247,7 @@ test("remote clients send raw inputs, and only members send parsed ones @slow", 
       (error) => isRefusal(error, "TOO_MANY") && error.fields["most"] === 9n,
     );
     await expect(send("+cancel")).rejects.toMatchObject({
-      code: "RAFT_OTHER_RELEASE",
+      code: "RAFT_VERSION_MISMATCH",
       outcome: "rejected",
     });
     for (const text of [parsed, `*sender${parsed}`])

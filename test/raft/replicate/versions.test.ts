@@ -25,7 +25,7 @@ const v2 = {
   },
 };
 const onlyV2 = { ...v2, previous: undefined, upgrade: undefined };
-const OTHER = { code: "RAFT_OTHER_RELEASE", outcome: "rejected" };
+const OTHER = { code: "RAFT_VERSION_MISMATCH", outcome: "rejected" };
 
 test("a version becomes active with the last member, and can be rolled back until then @slow", async () => {
   const { at, settle, propose, read, deploy, waitingFor, lead } = await membersOf(v1, v1, v1);

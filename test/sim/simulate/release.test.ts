@@ -84,7 +84,7 @@ test("a new command is rejected without effect until the switch", async () => {
     workload: ({ propose }) =>
       propose("sellCents", 1).then(
         () => outcomes.push("ok"),
-        (error) => isRaftError(error, "RAFT_OTHER_RELEASE") && outcomes.push(error.outcome),
+        (error) => isRaftError(error, "RAFT_VERSION_MISMATCH") && outcomes.push(error.outcome),
       ),
     invariant: ({ stateMachine }) =>
       stateMachine.version() === 2 || expect(stateMachine.query()).toEqual({ euros: 0 }),

@@ -85,7 +85,7 @@ test("a new name is rejected until the switch, and its schema then parses the in
       await cluster.advance(5000);
       const leader = await released.leader();
       const result = await leader.propose("times", {}).catch((error: RaftError) => error.code);
-      expect(result).toBe(member === cluster.members.at(-1) ? 6 : "RAFT_OTHER_RELEASE");
+      expect(result).toBe(member === cluster.members.at(-1) ? 6 : "RAFT_VERSION_MISMATCH");
     }
   });
 });

@@ -79,7 +79,7 @@ test("store rules 380, 381: a duplicate next to the canary holds the next instan
     statusCode: 409,
   });
   expect(await (await readiness).text()).toBe(
-    "not ready: its release is held: «RAFT_OTHER_RELEASE: see its log»\n",
+    "not ready: its release is held: «RAFT_VERSION_MISMATCH: see its log»\n",
   );
 });
 

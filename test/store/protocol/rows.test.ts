@@ -171,7 +171,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
       calls.changeByUser,
       () => db.transaction((tx) => tx.table(orders).get("1")),
     ])
-      await expect(call()).rejects.toMatchObject({ code: "RAFT_OTHER_RELEASE", message });
+      await expect(call()).rejects.toMatchObject({ code: "RAFT_VERSION_MISMATCH", message });
     const rows = await reads();
     expect(warn.mock.calls).toEqual([[expect.stringContaining(message)]]);
     for (const row of [...rows, ...(await calls.all())])

@@ -244,7 +244,7 @@ const DRILLS = {
       canary = platform.start({ ...canary, ...optionsOf("freeze") });
       await canary.ready;
     }
-    await assert.rejects(freeze(canary), /RAFT_OTHER_RELEASE/);
+    await assert.rejects(freeze(canary), /RAFT_VERSION_MISMATCH/);
     return `commands waited for ${pauses.join(" and ")} s`;
   },
 

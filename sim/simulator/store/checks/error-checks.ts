@@ -62,7 +62,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       (failure.method === "queue.send" && failure.during("unreadSignals")) ||
       (hasLease(failure) && failure.during("leaseReferences", "lockWaiters"))),
   RAFT_NOT_READY: (failure) => isCertain(failure) && failure.isNearlyLate,
-  RAFT_OTHER_RELEASE: (failure) =>
+  RAFT_VERSION_MISMATCH: (failure) =>
     isCertain(failure) &&
     (/^the row .* the migration/.test(failure.error.message) ||
       (failure.isNearlyLate &&

@@ -231,7 +231,7 @@ export class StepAttempt implements StepContext {
       const problem = `the step ${format(read.step)} has read the table ${prefix.slice(0, -1)} with ${read.migrations} migrations, and this write has ${migrations.length}`;
       const orCancel = this.#task.kind === "step" ? ", or cancel the job and add it again" : "";
       const advice = `write the row in a command that converts it${orCancel}`;
-      throw (this.#staleWrite ??= rejection("RAFT_OTHER_RELEASE", `${problem}: ${advice}`));
+      throw (this.#staleWrite ??= rejection("RAFT_VERSION_MISMATCH", `${problem}: ${advice}`));
     }
   }
 

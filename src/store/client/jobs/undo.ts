@@ -115,7 +115,7 @@ export class Undos {
     const text = reasonFrom(`the undo of the step ${format(name)} ${why}`);
     this.#skipped.set(keyOf({ kind, name }), this.#migratedFor({ kind, name }, step));
     this.problem ??= `${text}: write the row in a command that converts it, then redrive the job`;
-    return { kind, name, type: "failed", error: recordedError("RAFT_OTHER_RELEASE", text) };
+    return { kind, name, type: "failed", error: recordedError("RAFT_VERSION_MISMATCH", text) };
   }
 
   /**

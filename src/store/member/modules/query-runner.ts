@@ -121,7 +121,7 @@ export function queryFor(
   };
   if (host.isLeader && rollout.isActive && !isKnown(module, "queries", target)) {
     const text = `the active release lacks the query ${target.module}.${target.name}: deploy it in the option modules of the members`;
-    throw rejection(modules.size > 0 ? "RAFT_OTHER_RELEASE" : "RAFT_INVALID_COMMAND", text);
+    throw rejection(modules.size > 0 ? "RAFT_VERSION_MISMATCH" : "RAFT_INVALID_COMMAND", text);
   }
   return { type: "visit", overhead: QUERY_BYTES + overheadOf(target.arguments), visit };
 }

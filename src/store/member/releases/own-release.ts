@@ -96,7 +96,7 @@ export class OwnRelease implements Announcer {
   get waitingFor(): string | undefined {
     return this.findings.length === 0
       ? undefined
-      : `its release is held: ${privateText("RAFT_OTHER_RELEASE", this.findings.join("; "))}`;
+      : `its release is held: ${privateText("RAFT_VERSION_MISMATCH", this.findings.join("; "))}`;
   }
 
   get progress(): string | undefined {

@@ -13,7 +13,7 @@ import { testCluster, type TestCluster } from "../../../../src/store/testing/ind
 const HOUR_MS = 3_600_000;
 
 function readInvalidRow(): never {
-  throw new RaftError("RAFT_OTHER_RELEASE", "the row does not fit");
+  throw new RaftError("RAFT_VERSION_MISMATCH", "the row does not fit");
 }
 
 const tables = { users: table<{ mail: string }>() };

@@ -16,7 +16,7 @@ import { temporaryFolder } from "../../../tools/cli/support.ts";
 
 type Account = { user: string; amount: number };
 
-const OTHER_RELEASE = { code: "RAFT_OTHER_RELEASE", outcome: "rejected" };
+const VERSION_MISMATCH = { code: "RAFT_VERSION_MISMATCH", outcome: "rejected" };
 const BRIEF = { timeoutMs: 200 };
 
 function bankWith(...all: readonly ((row: Account) => Account)[]) {
@@ -119,17 +119,18 @@ test("store rules 357, 358: new code reads before and after a migration, and onl
 
   await db.deploy([next], { members: 1 });
   for (const read of readsOf(after)) expect((await read())?.amount).toBe(100);
-  for (const write of writesOf(after)) await expect(write()).rejects.toMatchObject(OTHER_RELEASE);
+  for (const write of writesOf(after))
+    await expect(write()).rejects.toMatchObject(VERSION_MISMATCH);
   // This client asks the leader, which cannot know whether the migration changes the index.
-  await expect(after.byUser.get("ann", BRIEF)).rejects.toMatchObject(OTHER_RELEASE);
+  await expect(after.byUser.get("ann", BRIEF)).rejects.toMatchObject(VERSION_MISMATCH);
   expect(await amounts()).toEqual([1]);
 
   await db.deploy([next]);
   for (const read of readsOf(after)) expect((await read())?.amount).toBe(100);
   expect((await after.byUser.get("ann"))?.value.amount).toBe(100);
-  await expect(before.byUser.get("ann", BRIEF)).rejects.toMatchObject(OTHER_RELEASE);
+  await expect(before.byUser.get("ann", BRIEF)).rejects.toMatchObject(VERSION_MISMATCH);
   for (const call of [...readsOf(before), ...writesOf(before), () => watch.next()])
-    await expect(call()).rejects.toMatchObject(OTHER_RELEASE);
+    await expect(call()).rejects.toMatchObject(VERSION_MISMATCH);
   expect(() => cache.get("ann")).toThrow('has passed the migration "m0", which this code lacks');
   await before.delete("ann", { previous: true });
   expect(await amounts()).toEqual([]);
@@ -138,7 +139,9 @@ test("store rules 357, 358: new code reads before and after a migration, and onl
 test("store rule 358: a put without options names its migration, too @slow", async () => {
   const { before } = await start(next);
 
-  await expect(before.put("bob", { user: "bob", amount: 5 })).rejects.toMatchObject(OTHER_RELEASE);
+  await expect(before.put("bob", { user: "bob", amount: 5 })).rejects.toMatchObject(
+    VERSION_MISMATCH,
+  );
 });
 
 test("store rule 354: compareAndSet compares the migrated value of an old row", async () => {
@@ -173,8 +176,8 @@ test("store rule 359: failed rows stay and are listed, until they are deleted or
   await force(next);
   expect(await db.listMigrations()).toMatchObject([{ state: "done", rows: 1, failedRows: 22 }]);
   await expect(db.increment("bank/accounts/a10", 1, BRIEF)).rejects.toThrow("overwrite or delete");
-  await expect(after.get("a10")).rejects.toMatchObject(OTHER_RELEASE);
-  await expect(db.use(next).read("a10")).rejects.toMatchObject(OTHER_RELEASE);
+  await expect(after.get("a10")).rejects.toMatchObject(VERSION_MISMATCH);
+  await expect(db.use(next).read("a10")).rejects.toMatchObject(VERSION_MISMATCH);
 
   await Promise.all(debtors.slice(0, 21).map((user) => after.delete(user)));
   await db.advance(10);
@@ -228,8 +231,8 @@ test("store rule 361: an import needs rows with the migrations of their table, o
   await db.deploy([next]);
   const late = await exported("late");
 
-  await expect(importFile(db, early)).rejects.toMatchObject(OTHER_RELEASE);
-  await expect(importFile(other.db, late)).rejects.toMatchObject(OTHER_RELEASE);
+  await expect(importFile(db, early)).rejects.toMatchObject(VERSION_MISMATCH);
+  await expect(importFile(other.db, late)).rejects.toMatchObject(VERSION_MISMATCH);
   for (const path of [early, late]) {
     await db.delete("bank/accounts/ann");
     await importFile(db, path, { modules: [next] });
@@ -250,7 +253,7 @@ test("store rule 359: a read rejects the invalid row that a migration returns", 
   const { db, before } = await start();
   await before.put("bob", { user: "bob", amount: 0 });
 
-  await expect(db.table(positive, "accounts").get("bob")).rejects.toMatchObject(OTHER_RELEASE);
+  await expect(db.table(positive, "accounts").get("bob")).rejects.toMatchObject(VERSION_MISMATCH);
 });
 
 test("store rule 361: an import names the lines whose migration throws or returns an invalid row, and works without them", async () => {

@@ -158,7 +158,7 @@ test("store rule 360: the index of a withdrawn canary gives its code no answer",
 
   const { perSize } = db.table(canary, "rows");
   expect(await failure(perSize.get(10, { timeoutMs: 100 }))).toMatchObject({
-    code: "RAFT_OTHER_RELEASE",
+    code: "RAFT_VERSION_MISMATCH",
   });
 });
 
@@ -177,7 +177,7 @@ describe("store rule 357: an index answers no code that sees other values in it"
   // The migration changes no entry of a row with the size 0.
   const next = shopWith(plain.migrate("m", (row: Item) => ({ ...row, size: 10 * row.size })));
   const BRIEF = { timeoutMs: 500 };
-  const OTHER_RELEASE = { code: "RAFT_OTHER_RELEASE", outcome: "rejected" };
+  const VERSION_MISMATCH = { code: "RAFT_VERSION_MISMATCH", outcome: "rejected" };
 
   /** Returns a cluster with one row, in which only n2 has the migration, and a client like that of `embed` on n2. */
   async function withCanary(size: number, node = {}) {
@@ -194,7 +194,7 @@ describe("store rule 357: an index answers no code that sees other values in it"
   test("new code waits for its migration, unless its member knows that the entries stay", async () => {
     const { own, rows, done, failure } = await withCanary(1);
 
-    expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(OTHER_RELEASE);
+    expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(VERSION_MISMATCH);
     expect(await failure(own.use(next, BRIEF).perSize(10))).toMatchObject({
       code: "RAFT_NOT_READY",
     });
@@ -208,7 +208,7 @@ describe("store rule 357: an index answers no code that sees other values in it"
 
     await done(db.table(old, "rows").put("b", { size: 1, color: "red" }));
 
-    expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(OTHER_RELEASE);
+    expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(VERSION_MISMATCH);
   });
 
   test.each(["linearizable", "lease", "local"] as const)(
@@ -219,7 +219,7 @@ describe("store rule 357: an index answers no code that sees other values in it"
 
       expect(await done(rows.perColor.get("red", { consistency, timeoutMs: 40 }))).toBe(1);
       expect(await failure(rows.perSize.get(10, { consistency, ...BRIEF }))).toMatchObject(
-        OTHER_RELEASE,
+        VERSION_MISMATCH,
       );
     },
   );
@@ -262,7 +262,7 @@ describe("store rule 357: an index answers no code that sees other values in it"
       // A ready canary repeats its dry run at once, and a starting one at the first read.
       expect(await done(rows.perColor.get("red", state === "ready" ? BRIEF : {}))).toBe(2);
       expect(await done(own.use(next, BRIEF).perColor("red"))).toBe(2);
-      expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(OTHER_RELEASE);
+      expect(await failure(rows.perSize.get(10, BRIEF))).toMatchObject(VERSION_MISMATCH);
       expect((await done(db.listReleases()))[1]?.instances).toMatchObject([{ state: "ready" }]);
     },
   );
@@ -288,6 +288,8 @@ describe("store rule 357: an index answers no code that sees other values in it"
     await deploy("n3", [next]);
 
     expect(await done(rows.perSize.get(10))).toBe(1);
-    expect(await failure(db.table(old, "rows").perSize.get(1, BRIEF))).toMatchObject(OTHER_RELEASE);
+    expect(await failure(db.table(old, "rows").perSize.get(1, BRIEF))).toMatchObject(
+      VERSION_MISMATCH,
+    );
   });
 });

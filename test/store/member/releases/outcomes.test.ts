@@ -12,7 +12,7 @@ import { steerRelease } from "../../../../src/tools/admin/index.ts";
 
 const User = z.object({ mail: z.string(), plan: z.enum(["free"]) });
 const ANN = { mail: "a", plan: "free" as const };
-const [OTHER_RELEASE, DUPLICATE] = [{ code: "RAFT_OTHER_RELEASE" }, { statusCode: 409 }];
+const [VERSION_MISMATCH, DUPLICATE] = [{ code: "RAFT_VERSION_MISMATCH" }, { statusCode: 409 }];
 
 function shopOf(declared: TableDefinition) {
   return defineModule("shop", {
@@ -81,7 +81,7 @@ describe.for([
     }
     await db.deploy([shop], { members });
 
-    await expect(db.use(shop).touch("bob")).rejects.toMatchObject(OTHER_RELEASE);
+    await expect(db.use(shop).touch("bob")).rejects.toMatchObject(VERSION_MISMATCH);
     expect([await stored("ann"), await stored("bob")]).toEqual([ANN, bob]);
     expect(metrics.text()).toMatch(/^quorate_invalid_row_reads_total\S* 1$/m);
   });
@@ -91,7 +91,9 @@ describe.for([
     const next = defineModule("shop", { tables: shop.tables, commands: { poke: () => 1 } });
     const [old, renamed] = [db.use(shop, { timeoutMs: 200 }), db.use(next, { timeoutMs: 200 })];
     await db.deploy([next], { members });
-    await expect(isCanary ? renamed.poke() : old.touch("ann")).rejects.toMatchObject(OTHER_RELEASE);
+    await expect(isCanary ? renamed.poke() : old.touch("ann")).rejects.toMatchObject(
+      VERSION_MISMATCH,
+    );
 
     await db.deploy([shop], { members });
 
@@ -114,7 +116,7 @@ describe.for([
     await db.deploy([next], { members });
 
     const refused = isCanary ? db.use(next, { timeoutMs: 200 }).poke() : db.deploy([unique]);
-    await expect(refused).rejects.toMatchObject(OTHER_RELEASE);
+    await expect(refused).rejects.toMatchObject(VERSION_MISMATCH);
     await db.deploy([isCanary ? unique : shopOf(reversed)], { members });
 
     expect(await stored("ann")).toEqual(ANN);

@@ -250,7 +250,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
     }
 
     expect(await failure(db.use(freezing, { timeoutMs: 2000 }).freeze())).toMatchObject({
-      code: "RAFT_OTHER_RELEASE",
+      code: "RAFT_VERSION_MISMATCH",
       outcome: "rejected",
     });
   });
@@ -292,7 +292,7 @@ describe("store rule 157: the commonest release follows if the active one cannot
     const { db, failure } = await start([plain]);
 
     expect(await failure(db.use(freezing, { timeoutMs: 500 }).freeze())).toMatchObject({
-      code: "RAFT_OTHER_RELEASE",
+      code: "RAFT_VERSION_MISMATCH",
       message: expect.stringContaining("no instance has the command bank.freeze: deploy") as string,
     });
   });

@@ -164,7 +164,7 @@ function writeRow(
 ): Promise<unknown> {
   const options = { timeoutMs: 600 };
   const checkRefusal = (error: unknown): void => {
-    if (!isMixed && isRaftError(error) && error.code === "RAFT_OTHER_RELEASE")
+    if (!isMixed && isRaftError(error) && error.code === "RAFT_VERSION_MISMATCH")
       record(broken("fitting-code-runs", `may not write what it has read: ${error.message}`));
   };
   const put = ({ tx }: { tx: TransactionWrites }): void => {

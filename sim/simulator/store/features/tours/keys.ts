@@ -149,7 +149,7 @@ export const schemas: Tour = async ({ store }, name) => {
   await store.table(name).put("a", -1);
   expect("a row that does not fit its schema", (await amounts.get("a")).value, -1);
   const reading = store.transaction((tx) => tx.table(amounts).get("a"));
-  await failureOf("a transaction with that row", reading, "RAFT_OTHER_RELEASE");
+  await failureOf("a transaction with that row", reading, "RAFT_VERSION_MISMATCH");
   const { status } = await amounts.compareAndSet("a", { type: "value", value: -1 }, 2);
   expect("a compare-and-set of that row", status, "ok");
   const refused = store.transaction((tx) => {

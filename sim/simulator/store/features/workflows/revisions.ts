@@ -126,7 +126,7 @@ function runPlain({ record, ending }: Process, { id, attempt }: Job): void {
   record(says(`runs ${id}`, inModel("parked-job-keeps-attempts", problemIn)));
   // A job keeps the frames of its error, which differ between hosts.
   if (!ending.aborted)
-    throw Object.assign(rejection("RAFT_OTHER_RELEASE", EARLY), { stack: EARLY });
+    throw Object.assign(rejection("RAFT_VERSION_MISMATCH", EARLY), { stack: EARLY });
 }
 
 async function deliver(
