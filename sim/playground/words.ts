@@ -41,7 +41,7 @@ export function callName({ id, call }: ClientOperation): string {
 
 const REASONS: Readonly<Record<string, string>> = {
   RAFT_NOT_LEADER: "the node is not the leader",
-  RAFT_NOT_ADMITTED: "the node is not a member yet",
+  RAFT_UNAVAILABLE: "the node is not a member yet",
   RAFT_STOPPED: "the node is down",
   RAFT_REPLACED: "another entry has taken its place",
 };

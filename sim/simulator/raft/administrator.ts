@@ -30,7 +30,7 @@ const CLIENT = 2000;
 const TIMEOUT_MS = 1000;
 /** The codes with which faults can end a task. */
 const FAULTS =
-  /^RAFT_(TIMEOUT|CONNECTION_LOST|ABORTED|STOPPED|OVERLOADED|NOT_LEADER|NOT_ADMITTED|TRANSFER_FAILED)$/;
+  /^RAFT_(TIMEOUT|CONNECTION_LOST|ABORTED|STOPPED|OVERLOADED|NOT_LEADER|UNAVAILABLE|TRANSFER_FAILED)$/;
 /** Some programs put a value into their state that no backup can contain. */
 const FOREIGN = /^the state cannot be saved, because state\S*(foreign|\[3\])/;
 

@@ -9,12 +9,12 @@ import { isForAnyNode, type Operation, type RequestOwner } from "./operation.ts"
 interface Signs {
   readonly endpoints: Endpoints;
   readonly connection: ClientConnection<RequestOwner> | undefined;
-  readonly notAdmitted: RaftError | undefined;
+  readonly unavailable: RaftError | undefined;
 }
 
 export function explainTimeout(
   operation: Operation,
-  { endpoints, connection, notAdmitted }: Signs,
+  { endpoints, connection, unavailable }: Signs,
 ): { readonly text: string; readonly cause?: unknown } {
   const { request, startedAt, timeoutMs, isQueued, waitingFor } = operation;
   if (waitingFor !== undefined)
@@ -24,7 +24,7 @@ export function explainTimeout(
   const who = isForAnyNode(request) ? "any node" : "a leader";
   // A node that refuses a call which needs no leader says why, for example that it is in quarantine.
   const isRefused = isForAnyNode(request) && operation.lastError?.code === "RAFT_NOT_LEADER";
-  const refusal = isRefused ? operation.lastError : notAdmitted;
+  const refusal = isRefused ? operation.lastError : unavailable;
   const why = refusal?.message ?? overloadFor(operation, connection);
   const text = `no answer from ${who} within ${timeoutMs} ms${why === undefined ? "" : ` (${why})`}`;
   // If the call was sent, the cause is the node that has not answered, and not the nodes that could not be reached.

@@ -84,9 +84,7 @@ export class Availability {
   get error(): RaftError | undefined {
     const why = this.#loneliness;
     // With this code, a client includes the reason in the error of a call that times out.
-    return (
-      this.backupError ?? (why === undefined ? undefined : rejection("RAFT_NOT_ADMITTED", why))
-    );
+    return this.backupError ?? (why === undefined ? undefined : rejection("RAFT_UNAVAILABLE", why));
   }
 
   /** The error for a backup. Unlike `error`, it allows a cluster with too few voters, which needs a backup most. */
@@ -98,7 +96,7 @@ export class Availability {
       if (why === undefined) return undefined;
       // A halted leader may have no successor, so it uses the code whose advice reaches the callers.
       if (why === this.#node.damage.halt && state.role === "leader")
-        return rejection("RAFT_NOT_ADMITTED", why);
+        return rejection("RAFT_UNAVAILABLE", why);
       // A client that reaches only this member needs the leader's name to ask for a relay.
       const isNamed = this.suspension !== undefined && state.role !== "leader";
       return rejection("RAFT_NOT_LEADER", why, {
@@ -106,7 +104,7 @@ export class Availability {
       });
     }
     const text = `this member does not belong to a cluster yet: ${why ?? "it has just started"}`;
-    return rejection("RAFT_NOT_ADMITTED", text);
+    return rejection("RAFT_UNAVAILABLE", text);
   }
 
   /** The error for calls that only a leader accepts. `undefined` on a leader that may serve. */

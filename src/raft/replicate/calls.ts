@@ -121,7 +121,7 @@ export class MemberCalls {
         try {
           return await call(scope);
         } catch (error) {
-          if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_NOT_ADMITTED"))
+          if (isRaftError(error, "RAFT_NOT_LEADER") || isRaftError(error, "RAFT_UNAVAILABLE"))
             await scope.sleep(RETRY_MS);
           else if (!scope.hasEnded || signal?.aborted === true) throw error;
           else break;

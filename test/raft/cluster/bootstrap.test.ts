@@ -41,7 +41,7 @@ test("rule 73: blank members that list a member with data bootstrap no cluster, 
     ),
   ]);
   expect(await failureOf(cluster.node("n2").propose(bytes("new")))).toMatchObject({
-    code: "RAFT_NOT_ADMITTED",
+    code: "RAFT_UNAVAILABLE",
     outcome: "rejected",
     message: expect.stringContaining("add n2 to the cluster") as string,
   });

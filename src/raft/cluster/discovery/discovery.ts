@@ -392,7 +392,7 @@ export class Discovery implements Part {
     this.#searchedAt = clock.now();
     const answers = await this.#ask().catch((error: unknown): readonly Answer[] => [
       typeof this.#discover === "function"
-        ? privateText("RAFT_NOT_ADMITTED", messageOf(error))
+        ? privateText("RAFT_UNAVAILABLE", messageOf(error))
         : messageOf(error),
     ]);
     this.#isSearching = false;

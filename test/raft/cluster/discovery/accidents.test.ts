@@ -172,7 +172,7 @@ describe("rule 136: ephemeral disks", () => {
     expect(Math.max(...(await close("abcdef".replace(last, ""))))).toBeLessThan(10_000);
 
     await expect(write("lost")).rejects.toMatchObject({
-      code: "RAFT_NOT_ADMITTED",
+      code: "RAFT_UNAVAILABLE",
       outcome: "rejected",
       message: expect.stringContaining("only one voter"),
     });
