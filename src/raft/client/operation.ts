@@ -364,7 +364,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_FORBIDDEN: "give up",
   RAFT_LOST: "give up",
   RAFT_VERSION_MISMATCH: "give up",
-  RAFT_FULL: "give up",
+  RAFT_LIMIT_REACHED: "give up",
   RAFT_CONFLICT: "give up",
   RAFT_OVERLOADED: "wait",
   RAFT_REPLACED: "wait",

@@ -57,7 +57,7 @@ export const DEFAULT_TTL_MS = 15_000;
 
 /** Errors after which a call that waits for the cluster tries again. */
 const TEMPORARY: ReadonlySet<RaftErrorCode> = new Set([
-  "RAFT_FULL",
+  "RAFT_LIMIT_REACHED",
   "RAFT_LOST",
   "RAFT_OVERLOADED",
   "RAFT_SESSION_EXPIRED",

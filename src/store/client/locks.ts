@@ -284,7 +284,7 @@ export class LockRequests {
 
 function overloaded(name: string): Error {
   const text = `10,000 requests wait for the lock ${format(name)}, or 20,000 keys and locks belong to this client`;
-  return rejection("RAFT_FULL", text);
+  return rejection("RAFT_LIMIT_REACHED", text);
 }
 
 /** Gives an error the outcome `"rejected"`. A failed request is always released, so it has no effect even if its outcome was unknown. */

@@ -52,7 +52,7 @@ export interface Shortcuts {
 }
 
 const REFUSALS: Readonly<Record<string, RaftErrorCode>> = {
-  full: "RAFT_FULL",
+  full: "RAFT_LIMIT_REACHED",
   taken: "RAFT_ID_IN_USE",
   "not-found": "RAFT_UNKNOWN_JOB",
 };

@@ -124,7 +124,7 @@ export async function acquire({ store, startPoll }: Context, command: AcquireCom
   if (status === "gone" || status === "refused") throw ended(request);
   if (status !== "overloaded") return { ...state, status };
   const text = `10,000 requests wait for the lock ${format(name)}, or 20,000 things belong to the lease`;
-  throw rejection("RAFT_FULL", `${text}: try again later, with the next request number`);
+  throw rejection("RAFT_LIMIT_REACHED", `${text}: try again later, with the next request number`);
 }
 
 /** Returns the error for a request number that is used up. */
@@ -228,7 +228,7 @@ export async function callModule(
   const text = `${module}.${name}: ${result.reason}`;
   if (result.cause === "taken") throw rejection("RAFT_ID_IN_USE", text);
   throw result.cause === "full"
-    ? rejection("RAFT_FULL", text)
+    ? rejection("RAFT_LIMIT_REACHED", text)
     : refusal(
         422,
         result.cause === "not-found" ? "RAFT_UNKNOWN_JOB" : "RAFT_INVALID_COMMAND",

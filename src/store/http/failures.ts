@@ -60,7 +60,7 @@ const REJECTIONS: Partial<Record<RaftErrorCode, Status>> = {
   RAFT_LOST: 410,
   RAFT_TOO_LARGE: 413,
   RAFT_OVERLOADED: 429,
-  RAFT_FULL: 429,
+  RAFT_LIMIT_REACHED: 429,
 };
 
 /** Creates the `Failure` for a request that was rejected and had no effect. */

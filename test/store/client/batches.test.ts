@@ -153,7 +153,7 @@ test("store rule 92: each job of a batch has its own status, and a full queue re
 
   expect(await outcome(clock, Promise.allSettled(calls))).toMatchObject([
     { value: { status: "added", index } },
-    { reason: { code: "RAFT_FULL", outcome: "rejected" } },
+    { reason: { code: "RAFT_LIMIT_REACHED", outcome: "rejected" } },
     { value: { status: "exists", index } },
     { value: { status: "exists", index: index + 1 } },
   ]);

@@ -391,7 +391,7 @@ test("store rule 124: the leader refuses a new worker if there are 100,000, but 
   const { store } = queues;
   await store.applyAll(times(6, () => [0, grant]));
   const check = (command: StoreCommand) => () => store.machine.checkCommand(encodeCommand(command));
-  const refusal = expect.objectContaining({ code: "RAFT_FULL" }) as Error;
+  const refusal = expect.objectContaining({ code: "RAFT_LIMIT_REACHED" }) as Error;
   await store.applyAll(times(MAX_WORKERS - 1, (n) => [0, work(n)]));
   expect(check(work(MAX_WORKERS))).not.toThrow();
 

@@ -54,7 +54,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
       (isShed(failure.error) && failure.hasWaited) ||
       (failure.method === "channel.publish" && failure.during("waitingMessagesLength")) ||
       (WATCHES.test(failure.method) && failure.excuses.allow("forgottenChanges", failure.during))),
-  RAFT_FULL: (failure) =>
+  RAFT_LIMIT_REACHED: (failure) =>
     isCertain(failure) &&
     (/enqueue|^transaction$/.test(failure.method) ||
       (failure.method === "schedule" && failure.during("schedules")) ||

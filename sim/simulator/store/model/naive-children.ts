@@ -108,7 +108,7 @@ function start(
   if (result.status === "full" && !hasSurplus)
     [result, surplus] = [add(generations * bounds.surplusJobs), { queue, id }];
   if (result.status === "full") {
-    const error = recordedError("RAFT_FULL", fullQueueText(order, result));
+    const error = recordedError("RAFT_LIMIT_REACHED", fullQueueText(order, result));
     return { kind, name, type: "retried", error };
   }
   if (result.status !== "added") {

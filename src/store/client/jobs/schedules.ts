@@ -75,7 +75,10 @@ export async function setSchedule(
   const { result } = await calls.call(command, { signal, timeoutMs });
   if (result.status !== "full") return;
   const text = `the schedule ${format(name)} was refused, because there are already 10,000`;
-  throw rejection("RAFT_FULL", `${text}: find unused ones with listSchedules, and unschedule them`);
+  throw rejection(
+    "RAFT_LIMIT_REACHED",
+    `${text}: find unused ones with listSchedules, and unschedule them`,
+  );
 }
 
 type AnyOptions = ScheduleTimes & { readonly queue: Named; readonly data?: unknown };

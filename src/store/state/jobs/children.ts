@@ -98,7 +98,7 @@ export class Children {
     const result = intake.enqueue({ ...job, group, replace: undefined, parent }, moment, extra);
     if (result.status === "full") {
       atLimit("surplusJobs", mayExceed);
-      const error = recordedError("RAFT_FULL", fullQueueText(job, result));
+      const error = recordedError("RAFT_LIMIT_REACHED", fullQueueText(job, result));
       return { kind, name, type: "retried", error };
     }
     if (result.status !== "added") {

@@ -52,7 +52,7 @@ test("store rule 128: configure sets the limits for waiting jobs and dead letter
   await settle(queue.configure({ maxRunning: 3 }));
   await settle(queue.enqueue(1));
 
-  await expect(settle(queue.enqueue(2))).rejects.toMatchObject({ code: "RAFT_FULL" });
+  await expect(settle(queue.enqueue(2))).rejects.toMatchObject({ code: "RAFT_LIMIT_REACHED" });
   expect(await settle(client.listQueues())).toMatchObject([
     { maxWaiting: 1, maxDeadLetters: 7, maxTotalDeadLetters: 70, maxAttempts: 2, maxRunning: 3 },
   ]);

@@ -126,7 +126,7 @@ test("store rule 49: calls that share a log entry get their own results, also fr
   expect(all).toMatchObject([
     { value: { status: "added" } },
     { value: { status: "exists", state: "waiting" } },
-    { reason: { code: "RAFT_FULL" } },
+    { reason: { code: "RAFT_LIMIT_REACHED" } },
     { reason: IN_USE },
   ]);
 });

@@ -450,7 +450,7 @@ test("a topic has at most 100 queues", async () => {
   await clock.settle(Promise.all(names.map((name) => topic.subscribe(name))));
   await clock.settle(topic.subscribe("q0"));
   await expect(clock.settle(topic.subscribe("q100"))).rejects.toMatchObject({
-    code: "RAFT_FULL",
+    code: "RAFT_LIMIT_REACHED",
     message: 'the topic "t" already has 100 queues: unsubscribe one to make room for "q100"',
   });
   expect(await world.stop()).toBe(0);

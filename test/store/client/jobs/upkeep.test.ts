@@ -60,7 +60,7 @@ test("store rule 82: the errors of a client name the full queue @slow", async ()
   ];
   for (const call of calls) {
     const { code, message } = await failure(clock, call());
-    expect(`${code} ${message}`).toMatch(/^RAFT_FULL .*the queue "old".* is full/);
+    expect(`${code} ${message}`).toMatch(/^RAFT_LIMIT_REACHED .*the queue "old".* is full/);
   }
   await client.close();
 });

@@ -507,7 +507,7 @@ test("store rule 225: invalid, large and too many signals are rejected @slow", a
   await db.transaction((tx) => {
     for (let at = 0; at < 1_000; at += 1) tx.send("q", "a", "s", at);
   });
-  await expect(send("s")).rejects.toMatchObject({ code: "RAFT_FULL" });
+  await expect(send("s")).rejects.toMatchObject({ code: "RAFT_LIMIT_REACHED" });
   await deploy((flow) => flow.receive("s").then(() => flow.receive("end")));
   await send("end", "x".repeat(16_382));
   await expectJob({ state: "done" });

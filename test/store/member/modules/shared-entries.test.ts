@@ -116,7 +116,7 @@ test("store rule 93: a command that throws, breaks a unique index or finds a que
     undefined,
     "RAFT_INVALID_COMMAND",
     undefined,
-    "RAFT_FULL",
+    "RAFT_LIMIT_REACHED",
     "g=1",
   ]);
   const indexes = await indexesOf(client, "a", "b", "c", "d", "e", "f", "g");
@@ -254,7 +254,7 @@ test.each(["command", "enqueue"])(
 
     const results = await outcomesOf(["a", "b", "c", "d", "e"].map(add));
 
-    expect(results).toEqual([undefined, undefined, undefined, undefined, "RAFT_FULL"]);
+    expect(results).toEqual([undefined, undefined, undefined, undefined, "RAFT_LIMIT_REACHED"]);
     ending.abort();
     await done(working);
   },

@@ -299,7 +299,10 @@ test("an import is rejected only as long as it has changed nothing", async () =>
   await db.queue("mail").enqueue(1);
   const job = { type: "job", queue: "mail", data: 1 };
 
-  const [full, partly] = [{ code: "RAFT_FULL", outcome: "rejected" }, { outcome: "unknown" }];
+  const [full, partly] = [
+    { code: "RAFT_LIMIT_REACHED", outcome: "rejected" },
+    { outcome: "unknown" },
+  ];
   await expect(importFile(db, fileWith(store, [job]))).rejects.toMatchObject(full);
   await expect(importFile(db, fileWith(store, [...keys(1), job]))).rejects.toMatchObject(partly);
 });

@@ -73,9 +73,9 @@ export const waitingJobs: Tour = async ({ store, clock }, name) => {
   expect("a repeated message", (await topic.publish(3, { id: "e" })).status, "exists");
   await failureOf("the id of a message", queue.enqueue(3, { id: "e" }), "RAFT_ID_IN_USE");
   await store.transaction((tx) => tx.enqueue(definition, 4, { id: "f", delayMs: MONTH_MS }));
-  await failureOf("a job in a full queue", queue.enqueue(5), "RAFT_FULL");
+  await failureOf("a job in a full queue", queue.enqueue(5), "RAFT_LIMIT_REACHED");
   const adding = store.transaction((tx) => tx.enqueue(definition, 5));
-  await failureOf("a transaction with a job for a full queue", adding, "RAFT_FULL");
+  await failureOf("a transaction with a job for a full queue", adding, "RAFT_LIMIT_REACHED");
   const subscriptions = (await store.listSubscriptions()).filter((each) => each.topic === name);
   expect("the subscriptions", subscriptions, [{ topic: name, queue: name }]);
   await topic.unsubscribe(definition);
