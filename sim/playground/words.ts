@@ -43,7 +43,7 @@ const REASONS: Readonly<Record<string, string>> = {
   RAFT_NOT_LEADER: "the node is not the leader",
   RAFT_UNAVAILABLE: "the node is not a member yet",
   RAFT_STOPPED: "the node is down",
-  RAFT_REPLACED: "another entry has taken its place",
+  RAFT_PROPOSAL_DROPPED: "another entry has taken its place",
 };
 
 /** Describes the result of a call: in a few words, and with the reason. */

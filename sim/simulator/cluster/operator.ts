@@ -241,7 +241,11 @@ export class Operator {
       (answer) => this.#check(slot, change, answer),
       (error: unknown) => {
         // A change that was cancelled is in the log.
-        if (isRaftError(error) && error.outcome === "rejected" && error.code !== "RAFT_REPLACED")
+        if (
+          isRaftError(error) &&
+          error.outcome === "rejected" &&
+          error.code !== "RAFT_PROPOSAL_DROPPED"
+        )
           requests.delete(request);
       },
     );

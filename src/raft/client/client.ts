@@ -164,7 +164,7 @@ export class RaftClient<
    * - `RAFT_CHANGE_PENDING`: another change is in progress.
    * - `RAFT_CHANGE_UNSAFE`: no voter would be left, or new members do not respond or have old data.
    * - `RAFT_WRONG_NODE`, `RAFT_WRONG_CLUSTER`: another member answers at the address of a new one.
-   * - `RAFT_REPLACED`: the change was cancelled.
+   * - `RAFT_PROPOSAL_DROPPED`: the change was cancelled.
    */
   changeMembers(change: MemberChange, options?: CallOptions): Promise<MembersChanged> {
     const request = { type: "change", change, repeated: false } as const;

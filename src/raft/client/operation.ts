@@ -367,14 +367,14 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_LIMIT_REACHED: "give up",
   RAFT_CONFLICT: "give up",
   RAFT_OVERLOADED: "wait",
-  RAFT_REPLACED: "wait",
+  RAFT_PROPOSAL_DROPPED: "wait",
   RAFT_ABORTED: "wait",
 };
 
 /** Errors after which the client must not retry a membership change by itself. */
 const MEMBERS_ADVICE: typeof ADVICE = {
   // Another client has cancelled the change. A repetition would start it again.
-  RAFT_REPLACED: "give up",
+  RAFT_PROPOSAL_DROPPED: "give up",
   RAFT_CHANGE_PENDING: "give up",
   RAFT_CHANGE_UNSAFE: "give up",
   RAFT_TRANSFER_FAILED: "give up",

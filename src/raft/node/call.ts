@@ -17,7 +17,7 @@ export interface NodeCallOptions {
 export interface NodeChangeOptions extends NodeCallOptions {
   /**
    * Set this if you repeat a call whose outcome was `"unknown"`. If the change was cancelled in the meantime, the call rejects
-   * with `RAFT_REPLACED` instead of starting it again. Default `false`.
+   * with `RAFT_PROPOSAL_DROPPED` instead of starting it again. Default `false`.
    */
   readonly repeated?: boolean | undefined;
 }

@@ -101,7 +101,10 @@ export class Membership {
     return this.#carryOut(input, signal, ({ change: last }) => {
       if (last === undefined || !isSameChange(last, request)) return false;
       if (last.state === "cancelled")
-        throw rejection("RAFT_REPLACED", `the change was cancelled: ${describeChange(last)}`);
+        throw rejection(
+          "RAFT_PROPOSAL_DROPPED",
+          `the change was cancelled: ${describeChange(last)}`,
+        );
       return last.state === "done";
     });
   }
@@ -332,7 +335,7 @@ export class Membership {
         throw new RaftError("RAFT_LEADERSHIP_LOST", text, { outcome: "unknown" });
       });
     } catch (error) {
-      if (error === refusal || isRaftError(error, "RAFT_REPLACED")) throw error;
+      if (error === refusal || isRaftError(error, "RAFT_PROPOSAL_DROPPED")) throw error;
       // The caller has given up or the node has stopped, but the core has the request.
       return withUnknownOutcome(error);
     }

@@ -235,7 +235,7 @@ export class Proposals<Result> {
         queue.handlers[position]?.completed(requestId, entry.index, value as Result);
       } else {
         const text = `another leader's entry was committed at ${entry.index}`;
-        queue.fail(rejection("RAFT_REPLACED", text), position, position + 1);
+        queue.fail(rejection("RAFT_PROPOSAL_DROPPED", text), position, position + 1);
       }
       this.#advance(batch, 1);
       if (batch.position === batch.end) ended += 1;

@@ -149,7 +149,7 @@ test("replacing 30,000 commands of a past leadership takes linear time @slow", (
   appendOneByOne(proposals, 30_000, handler);
   proposals.onLeadershipEnded(500);
   proposals.onApplied(noOps(30_000, 2), []);
-  expect(handler.outcomes).toEqual({ "rejected RAFT_REPLACED": 30_000 });
+  expect(handler.outcomes).toEqual({ "rejected RAFT_PROPOSAL_DROPPED": 30_000 });
   expect(proposals.size).toBe(0);
 });
 
@@ -175,6 +175,6 @@ test("commands of two past leaderships at the same index are distinguished by th
   } as const;
   const entries: Entry[] = [1, 3, 4].map((term, at) => ({ ...command, term, index: at + 1 }));
   proposals.onApplied(entries, [1, 2, 3]);
-  expect(first.outcomes).toEqual({ applied: 1, "rejected RAFT_REPLACED": 2 });
-  expect(second.outcomes).toEqual({ applied: 1, "rejected RAFT_REPLACED": 1 });
+  expect(first.outcomes).toEqual({ applied: 1, "rejected RAFT_PROPOSAL_DROPPED": 2 });
+  expect(second.outcomes).toEqual({ applied: 1, "rejected RAFT_PROPOSAL_DROPPED": 1 });
 });

@@ -158,7 +158,7 @@ test("rule 60: propose resolves if the next leader commits the command", async (
   await cluster.stop();
 });
 
-test("a command that another leader's entry replaces is rejected with RAFT_REPLACED", async () => {
+test("a command that another leader's entry replaces is rejected with RAFT_PROPOSAL_DROPPED", async () => {
   const cluster = await Cluster.start({ node: NO_CHECK_QUORUM });
   const old = await cluster.leader();
   await commit(cluster, old, "before");
@@ -170,7 +170,7 @@ test("a command that another leader's entry replaces is rejected with RAFT_REPLA
   cluster.network.healAll();
   const error = await cluster.clock.settle(proposal);
 
-  expect(error).toMatchObject({ code: "RAFT_REPLACED", outcome: "rejected" });
+  expect(error).toMatchObject({ code: "RAFT_PROPOSAL_DROPPED", outcome: "rejected" });
   expect((await cluster.agreement()).join()).not.toContain("replaced");
   await cluster.stop();
 });
@@ -197,7 +197,7 @@ test("a leader that is elected again distinguishes its old and new commands at t
   const errors = await cluster.clock.settle(Promise.all(lost));
   // The new commands have the indexes of old ones.
   expect(applied[0]?.index).toBeLessThanOrEqual(lastIndex);
-  expect(errors.map(({ code }) => code)).toEqual(Array(4).fill("RAFT_REPLACED"));
+  expect(errors.map(({ code }) => code)).toEqual(Array(4).fill("RAFT_PROPOSAL_DROPPED"));
   const journal = (await cluster.agreement()).join();
   expect(journal).toContain("new 2");
   expect(journal).not.toContain("old");

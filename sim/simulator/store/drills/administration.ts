@@ -29,7 +29,7 @@ async function changeMembers(lab: Lab): Promise<void> {
   await change(true);
   lab.isolate(member);
   await db.put(lab.name(), 0);
-  const cancelled = failureOf("a cancelled change", change(false), "RAFT_REPLACED");
+  const cancelled = failureOf("a cancelled change", change(false), "RAFT_PROPOSAL_DROPPED");
   const cancel = lab.sleep(100).then(() => db.cancelMemberChange());
   const [answer] = await Promise.all([cancel, cancelled]);
   checkMembersAnswered(safety.ghost, lab.leader.slot, undefined, answer);

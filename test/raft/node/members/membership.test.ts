@@ -270,7 +270,7 @@ test("a change that cannot end is named in the errors of other changes, and can 
   const { members } = await cluster.clock.settle(leader.cancelMemberChange());
   expect(members).toHaveLength(3);
   await cluster.clock.until(() => stuck.state === "failed");
-  expect(stuck.value).toMatchObject({ code: "RAFT_REPLACED", outcome: "rejected" });
+  expect(stuck.value).toMatchObject({ code: "RAFT_PROPOSAL_DROPPED", outcome: "rejected" });
   expect(await change(cluster, { add: membersNamed("n5") })).toEqual(["n1", "n2", "n3", "n5"]);
 
   // The same change can be requested and cancelled again.
@@ -324,7 +324,7 @@ test("rules 80 and 85: a repeated call does not start a cancelled change again, 
   const { lastIndex } = leader.status();
   const repeated = failureOf(leader.changeMembers(request, { repeated: true }));
   expect(await cluster.clock.settle(repeated)).toMatchObject({
-    code: "RAFT_REPLACED",
+    code: "RAFT_PROPOSAL_DROPPED",
     outcome: "rejected",
     message: "the change was cancelled: add n4, remove n3",
   });

@@ -279,7 +279,7 @@ describe("changing the members", () => {
   });
 
   test.each([
-    "RAFT_REPLACED",
+    "RAFT_PROPOSAL_DROPPED",
     "RAFT_CHANGE_PENDING",
     "RAFT_CHANGE_UNSAFE",
     "RAFT_INVALID_OPTION",
