@@ -103,7 +103,7 @@ const calls = {
   async publish(n: number) {
     await channels[0]?.publish([n, ""]);
     // These messages fill the leader's memory within ten minutes. A change of the leader can lose one.
-    await channels[1]?.publish([n, padding(40_000)]).catch(allow("RAFT_LOST"));
+    await channels[1]?.publish([n, padding(40_000)]).catch(allow("RAFT_OWNERSHIP_LOST"));
   },
   heard: () => heard,
   countWithLock: (name: string) =>

@@ -80,7 +80,7 @@ export class Calls {
   }
 
   /**
-   * Sends a command, which must not be changed afterwards. `options` are checked against `rules`. Rejects with `RAFT_LOST` if the current
+   * Sends a command, which must not be changed afterwards. `options` are checked against `rules`. Rejects with `RAFT_OWNERSHIP_LOST` if the current
    * timeline differs from `conditions.timeline`.
    *
    * @internal
@@ -114,7 +114,7 @@ export class Calls {
 
   /**
    * Sends a query that may wait for a change. By default the call has no time limit, and moves from member to member until it gets an
-   * answer. If no member has ever answered this client, the call rejects after the client's `timeoutMs`. Rejects with `RAFT_LOST` if the
+   * answer. If no member has ever answered this client, the call rejects after the client's `timeoutMs`. Rejects with `RAFT_OWNERSHIP_LOST` if the
    * current timeline differs from `timeline`.
    *
    * Unlike a local read, a local poll sees everything that this client has seen, and leaves a member that is cut off from the others.

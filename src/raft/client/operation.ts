@@ -362,7 +362,7 @@ const ADVICE: Partial<Record<RaftErrorCode, Advice>> = {
   RAFT_QUERY_FAILED: "give up",
   RAFT_STATE_DAMAGED: "give up",
   RAFT_FORBIDDEN: "give up",
-  RAFT_LOST: "give up",
+  RAFT_OWNERSHIP_LOST: "give up",
   RAFT_VERSION_MISMATCH: "give up",
   RAFT_LIMIT_REACHED: "give up",
   RAFT_CONFLICT: "give up",

@@ -45,7 +45,7 @@ export class Broadcaster {
         return;
       } catch (error) {
         this.#last = undefined;
-        if (!isRaftError(error, "RAFT_LOST") || error.outcome !== "rejected") throw error;
+        if (!isRaftError(error, "RAFT_OWNERSHIP_LOST") || error.outcome !== "rejected") throw error;
       }
     }
     throw rejection("RAFT_TIMEOUT", `no leader has accepted the message within ${timeoutMs} ms`);

@@ -58,7 +58,7 @@ export interface Channel<Data = PlainValue> {
    * Rejects like a write, with `RAFT_TOO_LARGE`, and with `RAFT_OVERLOADED` if a total of 8 MiB of messages is waiting in this client.
    *
    * If the channel is not durable, the call resolves when a majority has confirmed the leader that has the message. If the leader changes
-   * first, the call can reject with `RAFT_LOST` and the outcome `"unknown"`.
+   * first, the call can reject with `RAFT_OWNERSHIP_LOST` and the outcome `"unknown"`.
    */
   publish(data: Data): Promise<void>;
   /**

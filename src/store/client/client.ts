@@ -232,7 +232,7 @@ export class Client implements AsyncDisposable {
 
   /**
    * Sets the value of a key, whether it exists or not. A key with `ttlMs` or `lease` is deleted when it expires. Rejects with
-   * `RAFT_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `PlainValue`).
+   * `RAFT_OWNERSHIP_LOST` if the lease has ended. The value is plain data of at most 1 MiB (see `PlainValue`).
    */
   put<Value extends Writable<Value>>(
     key: string,

@@ -157,7 +157,7 @@ export function stored(data: unknown): StoredValue {
 /** The lease behind each result of `grantLease`. */
 export const leasesOfHandles: WeakMap<object, { readonly isReplaced: boolean }> = new WeakMap();
 
-/** Converts the values in an operation. Throws `RAFT_LOST` for a lease of a former cluster. `encodeCommand` rejects malformed operations. */
+/** Converts the values in an operation. Throws `RAFT_OWNERSHIP_LOST` for a lease of a former cluster. `encodeCommand` rejects malformed operations. */
 export function storedOperation(operation: KeyOperation<unknown>, encode = stored): KeyOperation {
   if (!isObject(operation)) return operation as never;
   // In another timeline, the same id can belong to the lease of another client.

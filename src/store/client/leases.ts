@@ -22,7 +22,7 @@ export interface Lease extends AsyncDisposable {
   readonly id: LogIndex;
   /**
    * Aborts if the lease is lost, for example because it was revoked, it could not be renewed for 90 % of its TTL, or the client was closed.
-   * The reason is a `RaftError` with the code `RAFT_LOST`.
+   * The reason is a `RaftError` with the code `RAFT_OWNERSHIP_LOST`.
    */
   readonly signal: AbortSignal;
   /**
@@ -58,7 +58,7 @@ export const DEFAULT_TTL_MS = 15_000;
 /** Errors after which a call that waits for the cluster tries again. */
 const TEMPORARY: ReadonlySet<RaftErrorCode> = new Set([
   "RAFT_LIMIT_REACHED",
-  "RAFT_LOST",
+  "RAFT_OWNERSHIP_LOST",
   "RAFT_OVERLOADED",
   "RAFT_SESSION_EXPIRED",
   "RAFT_TIMEOUT",
@@ -264,7 +264,7 @@ const ENDED =
 
 /** One use of a lease. The client renews a lease as long as it has at least one use. */
 export interface LeaseUse {
-  /** Ends if the lease is lost while it is used. The reason is a `RAFT_LOST` error. */
+  /** Ends if the lease is lost while it is used. The reason is a `RAFT_OWNERSHIP_LOST` error. */
   readonly scope: Scope;
   /** Ends this use of the lease. Must be called exactly once. */
   end(): void;
@@ -317,7 +317,7 @@ export class ClientLease {
     this.#renewAt = grantedAt + RENEWED_AFTER * ttlMs;
   }
 
-  /** Sends a command that depends on the lease. Rejects with `RAFT_LOST` instead of sending it into another timeline. */
+  /** Sends a command that depends on the lease. Rejects with `RAFT_OWNERSHIP_LOST` instead of sending it into another timeline. */
   call<Command extends StoreCommand>(
     command: Command,
     options?: CallOptions,
@@ -361,7 +361,7 @@ export class ClientLease {
   lose(reason: string = ENDED, isGivenUp: boolean = false): void {
     this.#isGivenUp = isGivenUp && this.#uses > 0;
     this.#rest();
-    this.#ending.end(new RaftError("RAFT_LOST", reason));
+    this.#ending.end(new RaftError("RAFT_OWNERSHIP_LOST", reason));
   }
 
   /** Starts a use of the lease. The lease is renewed until the use ends. */

@@ -62,7 +62,7 @@ export class Lock {
    * from the same client waits like any other request.
    *
    * By default the call waits as long as the lock is taken, and rejects with `RAFT_TIMEOUT` only if the cluster does not answer within the
-   * client's `timeoutMs`. Rejects with `RAFT_LOST` if the client could not keep its place in line, because the cluster was unavailable for
+   * client's `timeoutMs`. Rejects with `RAFT_OWNERSHIP_LOST` if the client could not keep its place in line, because the cluster was unavailable for
    * too long. After any error, the client neither holds the lock nor waits for it.
    */
   acquire(options?: CallOptions): Promise<HeldLock> {
@@ -77,7 +77,7 @@ export class Lock {
 
   /**
    * Waits for the lock like `acquire`, calls a function once, releases the lock, and resolves with the result. Rejects with the function's
-   * error if it throws. Otherwise rejects with `RAFT_LOST` if the lock was lost before the function ended.
+   * error if it throws. Otherwise rejects with `RAFT_OWNERSHIP_LOST` if the lock was lost before the function ended.
    */
   async run<Result>(
     call: (lock: HeldLock) => Result | Promise<Result>,
@@ -107,12 +107,12 @@ export interface HeldLock extends AsyncDisposable {
   /**
    * The fencing token: the log index of the grant, or a higher number after an import. Pass it with every read and write, and let the
    * resource reject a token that is lower than the last one it saw. Read this property again before each access: it throws
-   * `RAFT_LOST` if the lock is lost or released.
+   * `RAFT_OWNERSHIP_LOST` if the lock is lost or released.
    */
   readonly token: LogIndex;
   /**
    * Aborts if the lock is lost, for example because its lease was revoked, the lease could not be renewed for 90 % of the TTL, or the
-   * client was closed. The reason is a `RaftError` with the code `RAFT_LOST`.
+   * client was closed. The reason is a `RaftError` with the code `RAFT_OWNERSHIP_LOST`.
    */
   readonly signal: AbortSignal;
   /**
@@ -146,17 +146,17 @@ export class LockHandle implements HeldLock {
 
   get token(): LogIndex {
     if (this.#released !== undefined)
-      throw new RaftError("RAFT_LOST", `the lock ${format(this.#name)} was released`);
+      throw new RaftError("RAFT_OWNERSHIP_LOST", `the lock ${format(this.#name)} was released`);
     this.throwIfLost();
     return this.#token;
   }
 
-  /** Throws `RAFT_LOST` if the lock was lost before it was released. */
+  /** Throws `RAFT_OWNERSHIP_LOST` if the lock was lost before it was released. */
   throwIfLost(): void {
     if (this.#released !== undefined || !this.lease.isLost()) return;
     const cause: unknown = this.signal.reason;
     const text = `the lock ${format(this.#name)} is lost: ${messageOf(cause)}`;
-    throw new RaftError("RAFT_LOST", text, { cause });
+    throw new RaftError("RAFT_OWNERSHIP_LOST", text, { cause });
   }
 
   release(): Promise<void> {
@@ -211,7 +211,7 @@ export class LockRequests {
         if (answer !== AGAIN) return answer;
       }
       const text = `did not get the lock ${format(lock.name)}: the client has lost its lease`;
-      throw rejection("RAFT_LOST", `${text} ${MAX_ATTEMPTS} times`);
+      throw rejection("RAFT_OWNERSHIP_LOST", `${text} ${MAX_ATTEMPTS} times`);
     } catch (error) {
       throw withoutEffect(limit.hasEnded ? limit.signal.reason : error);
     } finally {
@@ -259,7 +259,10 @@ export class LockRequests {
     const query = { type: "request", ...id } as const;
     const { state } = (await calls.wait(query, { signal: limit.signal }, calls.timeline)).answer;
     if (state.status === "granted") return state.token;
-    throw rejection("RAFT_LOST", `the cluster has removed the request for ${format(id.name)}`);
+    throw rejection(
+      "RAFT_OWNERSHIP_LOST",
+      `the cluster has removed the request for ${format(id.name)}`,
+    );
   }
 
   /**

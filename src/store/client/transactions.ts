@@ -310,7 +310,7 @@ export class TransactionCall {
       // In another timeline, a key can have another value with the same log index.
       applied = await calls.call(transaction, this.#rest(), undefined, calls.timeline);
     } catch (error) {
-      if (isRaftError(error, "RAFT_LOST") && error.outcome === "rejected") return {};
+      if (isRaftError(error, "RAFT_OWNERSHIP_LOST") && error.outcome === "rejected") return {};
       throw error;
     }
     const { index, result } = applied;

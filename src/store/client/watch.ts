@@ -264,7 +264,7 @@ export class ChangeReader {
       );
       return { event: { type: "changes", index: found.index, changes }, position: found.position };
     } catch (error) {
-      if (isRaftError(error, "RAFT_LOST")) return undefined;
+      if (isRaftError(error, "RAFT_OWNERSHIP_LOST")) return undefined;
       throw error;
     }
   }

@@ -131,7 +131,7 @@ export async function acquire({ store, startPoll }: Context, command: AcquireCom
 export function ended(request: number): Error {
   const cause = "it was released, has left, has found the lock taken, or its lease has ended";
   const text = `the request ${request} of the lease has ended, because ${cause}`;
-  return rejection("RAFT_LOST", `${text}: a new request needs the next number`);
+  return rejection("RAFT_OWNERSHIP_LOST", `${text}: a new request needs the next number`);
 }
 
 /** Time in milliseconds after which a worker asks a new leader again. */
@@ -196,7 +196,8 @@ export async function resultOfJob({ client, startPoll }: Context, queue: string,
     const result = await client.queue(queue).result(id, { signal: poll.signal });
     return { status: "done", result: result as PlainValue | undefined } as const;
   } catch (error) {
-    if (poll.hasEnded || isRaftError(error, "RAFT_LOST")) return { status: "waiting" } as const;
+    if (poll.hasEnded || isRaftError(error, "RAFT_OWNERSHIP_LOST"))
+      return { status: "waiting" } as const;
     const status = isRaftError(error) ? WITHOUT_RESULT[error.code] : undefined;
     if (status === undefined) throw error;
     return { status, message: (error as Error).message };

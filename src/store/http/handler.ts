@@ -236,7 +236,7 @@ export class Front {
     if (cluster !== undefined) {
       const isOwn =
         clusters.every((each) => each === cluster) && (await isOwnCluster(context, cluster));
-      if (!isOwn) throw rejection("RAFT_LOST", "the lease belongs to another cluster");
+      if (!isOwn) throw rejection("RAFT_OWNERSHIP_LOST", "the lease belongs to another cluster");
     }
     const run = () => route.run(fields, context);
     const value = await (this.#store.tracing.tracer?.within(trace, run) ?? run());

@@ -21,7 +21,10 @@ import { atLimit } from "../../raft/util/bounds.ts";
 
 const GAP: BroadcastsAnswer = { type: "broadcasts", found: [] };
 const INVALID = rejection("RAFT_INVALID_COMMAND", "the messages cannot be decoded");
-const LOST = rejection("RAFT_LOST", "the leader has changed, or has forgotten these messages");
+const LOST = rejection(
+  "RAFT_OWNERSHIP_LOST",
+  "the leader has changed, or has forgotten these messages",
+);
 
 /** Serves the publishers and the subscribers on one member. */
 export class Broadcasts implements Rewriter {

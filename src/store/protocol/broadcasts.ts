@@ -19,7 +19,7 @@ export type Cursor = Accepted<typeof cursor>;
 export const broadcastCommands = {
   /**
    * Sends messages, one in each line. `after` is any cursor that the client has got before. The leader keeps this command out of the
-   * log, where it would be invalid. It fails with `RAFT_LOST` if the cursor is too old. A `confirmation` must be newer than the calls.
+   * log, where it would be invalid. It fails with `RAFT_OWNERSHIP_LOST` if the cursor is too old. A `confirmation` must be newer than the calls.
    */
   broadcast: command({
     fields: {

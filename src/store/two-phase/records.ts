@@ -124,7 +124,7 @@ export class Records {
         return { id: start + this.#stampOf(index), index, timeline };
       } catch (error) {
         // The client has moved to a new cluster, so it needs another id.
-        if (!isRaftError(error, "RAFT_LOST")) throw error;
+        if (!isRaftError(error, "RAFT_OWNERSHIP_LOST")) throw error;
       }
     }
   }

@@ -67,7 +67,10 @@ test("store rule 188: a leader without a majority delivers a message, but its ou
   const failure = publish("a").catch((error: unknown) => error);
 
   expect(await clock.settle(take(events, 1))).toEqual(["a"]);
-  expect(await clock.settle(failure)).toMatchObject({ code: "RAFT_LOST", outcome: "unknown" });
+  expect(await clock.settle(failure)).toMatchObject({
+    code: "RAFT_OWNERSHIP_LOST",
+    outcome: "unknown",
+  });
   await clock.settle(publish("b"));
   expect(await clock.settle(take(events, 2))).toEqual(["gap", "b"]);
 });

@@ -171,7 +171,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
     while (board.term === leader.state.currentTerm) await clock.advance(10);
 
     await expect(clock.settle(publish())).rejects.toMatchObject({
-      code: "RAFT_LOST",
+      code: "RAFT_OWNERSHIP_LOST",
       outcome: "unknown",
     });
   });

@@ -106,7 +106,7 @@ test("a lease ends although its caller waits in polls, and its renewal then gets
   await client.lock("l").acquire();
 
   expect((await client.get("k")).value).toBeUndefined();
-  const lost = { status: 410, body: { code: "RAFT_LOST", outcome: "rejected" } };
+  const lost = { status: 410, body: { code: "RAFT_OWNERSHIP_LOST", outcome: "rejected" } };
   expect(await waiting).toMatchObject(lost);
   expect(await front.post("leases/renew", { lease })).toMatchObject(lost);
   expect(await front.post("keys/put", { key: "k", value: 1, lease })).toMatchObject(lost);

@@ -61,7 +61,7 @@ async function count() {
     try {
       await client.lock("counter").run(increment, { signal });
     } catch (error) {
-      const isLost = error instanceof OutdatedToken || error.code === "RAFT_LOST";
+      const isLost = error instanceof OutdatedToken || error.code === "RAFT_OWNERSHIP_LOST";
       if (!isLost && !signal.aborted) throw error;
     }
   }

@@ -67,7 +67,10 @@ test.each(Object.entries(WAYS))(
     await client.get("orders");
 
     gate.open();
-    await expect(undecided).rejects.toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
+    await expect(undecided).rejects.toMatchObject({
+      code: "RAFT_OWNERSHIP_LOST",
+      outcome: "rejected",
+    });
     b.before = {};
     void orders.recover({ intervalMs: 20 });
 

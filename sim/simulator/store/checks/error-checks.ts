@@ -78,7 +78,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_SESSION_EXPIRED: (failure) =>
     (failure.error.outcome === "unknown" || hasLease(failure)) &&
     failure.excuses.hasHappened(...EXCUSES.lostSession),
-  RAFT_LOST: (failure) =>
+  RAFT_OWNERSHIP_LOST: (failure) =>
     hasLease(failure) ||
     isReplaced(failure) ||
     (failure.method === "channel.publish" && !isCertain(failure)),

@@ -184,7 +184,7 @@ export class StepAttempt implements StepContext {
     const abort = this.#abortedBy;
     if (abort?.code === "RAFT_TIMEOUT") return this.failWith(abort);
     // A step that has never looked at its signal has done all of its work. The members decide whether its result still counts.
-    const isComplete = abort?.code === "RAFT_LOST" && this.#ending === undefined;
+    const isComplete = abort?.code === "RAFT_OWNERSHIP_LOST" && this.#ending === undefined;
     if ((abort !== undefined && !isComplete) || outcome === undefined) return undefined;
     if (this.#staleWrite !== undefined) return this.failWith(this.#staleWrite);
     const end = this.#choice ?? outcome;

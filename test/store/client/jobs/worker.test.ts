@@ -143,7 +143,7 @@ test("store rule 31: if the lease is lost, the signal aborts, the result changes
   members.fateOf = (call) => (call === "renew-lease" ? "lost" : "done");
   await clock.advance(13_600);
   members.fateOf = () => "done";
-  expect(reasons).toMatchObject([{ code: "RAFT_LOST" }]);
+  expect(reasons).toMatchObject([{ code: "RAFT_OWNERSHIP_LOST" }]);
   await clock.advance(5_000);
   expect(events).toEqual([
     "started a 1",

@@ -77,10 +77,13 @@ test("put and compareAndSet reject with RAFT_FORMAT_VERSION while the members do
   await client.close();
 });
 
-test("a put with a lease that does not exist rejects with RAFT_LOST and changes nothing", async () => {
+test("a put with a lease that does not exist rejects with RAFT_OWNERSHIP_LOST and changes nothing", async () => {
   const { clock, client } = setUp();
   const put = client.put("k", "v", { lease: { id: 1 } });
-  expect(await failure(clock, put)).toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
+  expect(await failure(clock, put)).toMatchObject({
+    code: "RAFT_OWNERSHIP_LOST",
+    outcome: "rejected",
+  });
   expect((await outcome(clock, client.get("k"))).value).toBeUndefined();
   await client.close();
 });

@@ -342,7 +342,10 @@ test("a transaction whose write is impossible rejects and names the write", asyn
     message: 'the transaction cannot append "a": its value has another type',
   });
   const late = client.transaction((tx) => tx.put("a", 1, { lease: { id: 1 } }));
-  expect(await failure(clock, late)).toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
+  expect(await failure(clock, late)).toMatchObject({
+    code: "RAFT_OWNERSHIP_LOST",
+    outcome: "rejected",
+  });
   expect(await valueOf(setup, "b")).toBe(50);
   await client.close();
 });

@@ -44,7 +44,7 @@ test("store rule 21: a holder whose renewal hangs for a minute stops before its 
   expect(lease.signal.aborted).toBe(false);
   await clock.advance(1);
   expect(lease.signal.aborted).toBe(true);
-  expect(lease.signal.reason).toMatchObject({ code: "RAFT_LOST" });
+  expect(lease.signal.reason).toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
   expect(members.isAlive(lease.id)).toBe(true);
 });
 
@@ -67,7 +67,7 @@ test("store rule 4: a lease that ends while its renewal is on the way is lost as
   await members.execute(() => members.store.endLease(lease.id));
   await clock.advance(1_000);
   expect(lease.signal.reason).toMatchObject({
-    code: "RAFT_LOST",
+    code: "RAFT_OWNERSHIP_LOST",
     message: expect.stringMatching(/^the cluster has ended the lease of this client/) as string,
   });
 });
@@ -182,7 +182,7 @@ test("the end of a client ends its leases at once, and leaves no timers", async 
   await clock.advance(2);
   const late = client.leases.grant({});
   const closed = Promise.all([client.close(), client.close()]);
-  expect(lease.signal.reason).toMatchObject({ code: "RAFT_LOST" });
+  expect(lease.signal.reason).toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
   await expect(Promise.all([late, clock.advance(5)])).rejects.toMatchObject({
     code: "RAFT_STOPPED",
   });

@@ -50,7 +50,7 @@ test("a client loses its lock with the next renewal if a new cluster has replace
   cluster.replace();
   const lock = await outcome(clock, other.lock("l").acquire());
   await clock.advance(5_100);
-  expect(former.signal.reason).toMatchObject({ code: "RAFT_LOST" });
+  expect(former.signal.reason).toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
   await outcome(clock, former.release());
   expect(await outcome(clock, client.lock("l").tryAcquire())).toBeUndefined();
   await outcome(clock, lock.release());
@@ -97,8 +97,8 @@ test.each<[string, (client: Client, lease: Lease) => Promise<unknown>]>([
     const before = await failure(clock, write(client, former));
     const after = await failure(clock, write(client, former));
 
-    expect(before).toMatchObject({ code: "RAFT_LOST" });
-    expect(after).toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
+    expect(before).toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
+    expect(after).toMatchObject({ code: "RAFT_OWNERSHIP_LOST", outcome: "rejected" });
   },
 );
 
@@ -113,7 +113,10 @@ test("a transaction function is refused if the cluster of its lease is replaced 
     await client.get("k");
   });
 
-  expect(await failure(clock, written)).toMatchObject({ code: "RAFT_LOST", outcome: "rejected" });
+  expect(await failure(clock, written)).toMatchObject({
+    code: "RAFT_OWNERSHIP_LOST",
+    outcome: "rejected",
+  });
 });
 
 test("a transaction function runs again if the key that it has read has the same index in a new cluster", async () => {
@@ -155,7 +158,7 @@ test("result does not wait for a job with the same id in a new cluster", async (
   cluster.replace();
   const calls = Promise.all([client.get("x"), other.queue("q").enqueue(2, { id: "j" }), result]);
 
-  expect(await failure(clock, calls)).toMatchObject({ code: "RAFT_LOST" });
+  expect(await failure(clock, calls)).toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
 });
 
 test("the watch of an election reports the leader of a new cluster, although its key has the same index", async () => {

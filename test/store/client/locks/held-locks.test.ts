@@ -210,7 +210,7 @@ test("store rule 20: tryAcquire gets a lock that the same client has released be
   expect(await soon(setup, a.lock().tryAcquire(), 2_000)).toBeDefined();
 });
 
-test("store rule 5: a client whose lease ends while it waits gets RAFT_LOST, and the next one the lock (etcd#9921)", async () => {
+test("store rule 5: a client whose lease ends while it waits gets RAFT_OWNERSHIP_LOST, and the next one the lock (etcd#9921)", async () => {
   const setup = start();
   const { members, a, b } = setup;
   const c = new TestClient(members);
@@ -220,7 +220,7 @@ test("store rule 5: a client whose lease ends while it waits gets RAFT_LOST, and
   const next = c.lock().acquire();
   members.fateOf = (_, client) => (client === a ? "lost" : "done");
   await expect(soon(setup, call, 16_000)).rejects.toMatchObject({
-    code: "RAFT_LOST",
+    code: "RAFT_OWNERSHIP_LOST",
     outcome: "rejected",
   });
   await soon(setup, held.release());
@@ -250,7 +250,7 @@ test("store rule 22: the token cannot be read after the lock is lost, even if th
   await clock.advance(1_000);
   expect(lock.signal.aborted).toBe(false);
   expect(() => lock.token).toThrow('the lock "l" is lost: this process was blocked, or did not');
-  expect(lock.signal.reason).toMatchObject({ code: "RAFT_LOST" });
+  expect(lock.signal.reason).toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
 });
 
 test("store rule 22: an acquire whose process was blocked does not return the lost lock", async () => {
@@ -265,7 +265,7 @@ test("store rule 22: an acquire whose process was blocked does not return the lo
   expect(await requestsOf(setup)).toEqual(["l held"]);
   await clock.advance(8_000);
   a.clock.resume();
-  await expect(soon(setup, call)).rejects.toMatchObject({ code: "RAFT_LOST" });
+  await expect(soon(setup, call)).rejects.toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
   expect(await requestsOf(setup)).toEqual([]);
 });
 
@@ -354,7 +354,7 @@ test("store rule 23: run rejects with the error of the function, even if the loc
   expect(await requestsOf(setup)).toEqual([]);
 });
 
-test("store rule 23: run rejects with RAFT_LOST if the lock was lost and the function has no error", async () => {
+test("store rule 23: run rejects with RAFT_OWNERSHIP_LOST if the lock was lost and the function has no error", async () => {
   const setup = start();
   const { clock, a } = setup;
   const ending = new AbortController();
@@ -367,7 +367,9 @@ test("store rule 23: run rejects with RAFT_LOST if the lock was lost and the fun
   ending.abort();
   await clock.settle();
   a.clock.resume();
-  expect(await result).toMatchObject([{ reason: { code: "RAFT_LOST", outcome: undefined } }]);
+  expect(await result).toMatchObject([
+    { reason: { code: "RAFT_OWNERSHIP_LOST", outcome: undefined } },
+  ]);
 });
 
 test("store rule 24: a holder keeps its lock when the leader is killed (consul#1162)", async () => {
@@ -422,7 +424,7 @@ test("a client that is closed loses its locks at once, and its calls reject with
   const other = b.lock().acquire();
   await clock.advance(10);
   const closed = a.close();
-  expect(lock.signal.reason).toMatchObject({ code: "RAFT_LOST" });
+  expect(lock.signal.reason).toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
   await expect(soon(setup, waiting)).rejects.toMatchObject({ code: "RAFT_STOPPED" });
   await expect(a.lock().acquire()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
   await closed;

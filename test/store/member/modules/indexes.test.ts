@@ -411,7 +411,7 @@ describe("store rule 235: a unique index refuses a duplicate", () => {
     const { users } = await open();
 
     expect(await failure(users.put("a", { email: "x" }, { lease: { id: 999 } }))).toMatchObject({
-      code: "RAFT_LOST",
+      code: "RAFT_OWNERSHIP_LOST",
     });
     expect([await users.byEmail.get("x"), await users.total.get()]).toEqual([undefined, 0]);
   });

@@ -252,7 +252,11 @@ export const leases: Tour = async ({ store, rng }, name, signal) => {
   else await store.revokeLease(lease.id);
   const { value } = await store.get(`${name}/a`);
   if (!lease.signal.aborted) expect("the key of a lease that has ended", value, undefined);
-  await failureOf("a put with that lease", store.put(`${name}/b`, 1, { lease }), "RAFT_LOST");
+  await failureOf(
+    "a put with that lease",
+    store.put(`${name}/b`, 1, { lease }),
+    "RAFT_OWNERSHIP_LOST",
+  );
   expect("the role of the leader", (await store.waitForLeader()).role, "leader");
 };
 
