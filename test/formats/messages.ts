@@ -90,7 +90,14 @@ const snapshot = {
   configuration: { index: 30, configuration },
 };
 const record = { clusterUid: "uid", attempt: 2, members: [n1, n2] };
-const verdict = { id: "n1", storageId: "a", reason: "why", checksum: "0f", records: 4, strikes: 2 };
+const verdict = {
+  id: "n1",
+  storageId: "a",
+  reason: "why",
+  checksum: "0f",
+  records: 4,
+  mismatches: 2,
+};
 const differences = [{ table: "keys", first: "a", last: "b" }];
 const verification: Verification = {
   outcome: "different",

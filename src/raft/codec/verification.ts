@@ -41,7 +41,7 @@ export const verificationRule = namedFields({
       reason: maybeText,
       checksum: maybeText,
       records: optional(natural),
-      strikes: natural,
+      mismatches: natural,
       differences: arrayOf(namedFields({ table: anyText, first: maybeText, last: maybeText })),
     }),
   ),
@@ -49,5 +49,5 @@ export const verificationRule = namedFields({
 
 export const repairedRule = namedFields({ index: natural, kept: maybeText });
 
-/** Minimum number of `strikes` at which a member is quarantined and answers no clients. */
-export const QUARANTINE_STRIKES = 2;
+/** Minimum number of `mismatches` at which a member is quarantined and answers no clients. */
+export const QUARANTINE_MISMATCHES = 2;

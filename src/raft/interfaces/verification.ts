@@ -40,7 +40,7 @@ export interface MemberVerdict {
   /**
    * Number of consecutive checks in which the member differed from the majority. At 2 or more, it is quarantined and answers no clients.
    */
-  readonly strikes: number;
+  readonly mismatches: number;
   /**
    * Up to 20 key ranges in which the member differs from the majority. Without a majority, it is compared with the largest group of equal
    * members.

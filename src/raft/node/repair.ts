@@ -82,7 +82,7 @@ export class Repairs {
     const step = damage.nextStep(this.current !== undefined);
     if (step === "repair") {
       const ids = membersOf(configurationOf(state)).map(({ id }) => id);
-      this.#heal(ids.filter((id) => !verdictFor(id, parts.verifier.last)?.strikes));
+      this.#heal(ids.filter((id) => !verdictFor(id, parts.verifier.last)?.mismatches));
     } else if (step !== undefined) this.#node.report(step);
     const { supervised } = this.#settings.extension;
     if (this.current !== undefined || state.leader === undefined) return;
@@ -138,7 +138,7 @@ class Repair {
       from ?? last?.members.flatMap(({ id, result }) => (result === "equal" ? id : [])) ?? [];
     const ids = others.filter((id) => names.includes(nameOf(id)));
     this.#sources = new Map(
-      ids.map((id) => [id, verdictFor(id, last)?.strikes ? "RepairRequest" : "StateRequest"]),
+      ids.map((id) => [id, verdictFor(id, last)?.mismatches ? "RepairRequest" : "StateRequest"]),
     );
     this.#names = ids.map(nameOf);
     if (unknown !== undefined)

@@ -161,7 +161,9 @@ export class Checks {
     const { clock, verifyEveryMs: everyMs, stateMachine, extension } = this.#settings;
     const last = this.#host.last();
     const suspects =
-      last?.outcome === "different" ? last.members.filter(({ strikes }) => strikes === 1) : [];
+      last?.outcome === "different"
+        ? last.members.filter(({ mismatches }) => mismatches === 1)
+        : [];
     if (suspects.some(({ result }) => result === "differs")) return true;
     if (last !== undefined && this.#hasLostOneSide(last)) return true;
     if (everyMs === 0 || stateMachine.records === undefined) return false;
@@ -172,7 +174,7 @@ export class Checks {
     const soonMs = Math.min(everyMs, SOON_MS);
     if (last === undefined) return now >= this.#startedAt + soonMs;
     const isOpen =
-      last.outcome === "incomplete" || last.members.some(({ strikes }) => strikes === 1);
+      last.outcome === "incomplete" || last.members.some(({ mismatches }) => mismatches === 1);
     // The age is negative if the clock of an earlier leader was ahead. Only a large error makes a check due.
     const ageMs = clock.wallTime() - last.time;
     return ageMs >= (isOpen ? soonMs : everyMs) || ageMs < -everyMs;
@@ -310,7 +312,10 @@ export class Checks {
 }
 
 function hasBothSides(members: readonly MemberVerdict[]): boolean {
-  return members.some(({ strikes }) => strikes > 0) && members.some(({ strikes }) => strikes === 0);
+  return (
+    members.some(({ mismatches }) => mismatches > 0) &&
+    members.some(({ mismatches }) => mismatches === 0)
+  );
 }
 
 function settle({ working, findings }: Check, id: NodeId, finding: Finding): void {

@@ -29,7 +29,7 @@ export function verdictOf(
   }
   const intact = [...groups].flatMap(([name, group]) => (checksums.has(name) ? [] : [group]));
   const majority = intact.find((group) => hasQuorum(configuration, (id) => group.includes(id)));
-  // Strikes are kept if the unchecked members could still complete a majority, so a quarantine outlasts their absence.
+  // Mismatches are kept if the unchecked members could still complete a majority, so a quarantine outlasts their absence.
   const isOpen = [[] as NodeId[], ...intact].some((group) =>
     hasQuorum(configuration, (id) => group.includes(id) || !checksums.has(id)),
   );
@@ -38,7 +38,7 @@ export function verdictOf(
   const members = ids.map((id): MemberVerdict => {
     const checksum = checksums.get(id);
     const member = { id: nameOf(id), storageId: storageIdOf(id) };
-    const strikes = isOpen ? (verdictFor(id, before)?.strikes ?? 0) : 0;
+    const mismatches = isOpen ? (verdictFor(id, before)?.mismatches ?? 0) : 0;
     if (checksum === undefined) {
       const reason = findings.get(id) as string | undefined;
       const nothing = { checksum: undefined, records: undefined, differences: [] };
@@ -47,15 +47,15 @@ export function verdictOf(
         result: "unchecked",
         reason: reason ?? "it has just been added",
         ...nothing,
-        strikes,
+        mismatches,
       };
     }
     const found = { ...member, reason: undefined, ...totalOf(checksum) };
     if (majority?.includes(id) === true)
-      return { ...found, result: "equal", strikes: 0, differences: [] };
+      return { ...found, result: "equal", mismatches: 0, differences: [] };
     const differences = differencesOf(checksum, reference ?? checksum);
-    if (majority === undefined) return { ...found, result: "undecided", strikes, differences };
-    return { ...found, result: "differs", strikes: strikes + 1, differences };
+    if (majority === undefined) return { ...found, result: "undecided", mismatches, differences };
+    return { ...found, result: "differs", mismatches: mismatches + 1, differences };
   });
   const isSame = groups.size <= 1 && intact.length === groups.size;
   if (majority === undefined) return { outcome: isSame ? "incomplete" : "no-majority", members };

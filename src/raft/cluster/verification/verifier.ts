@@ -7,7 +7,7 @@
 
 import { decode, encode } from "../../codec/msgpack.ts";
 import { pack, unpackChecked, namedFields } from "../../codec/rules.ts";
-import { QUARANTINE_STRIKES, verificationRule } from "../../codec/verification.ts";
+import { QUARANTINE_MISMATCHES, verificationRule } from "../../codec/verification.ts";
 import { membersOf } from "../../core/membership.ts";
 import { configurationOf } from "../../core/state.ts";
 import type { LogIndex, NodeId } from "../../core/types.ts";
@@ -47,7 +47,7 @@ export class Verifier implements Part {
   readonly #settings: PartSettings;
   readonly #node: Host;
   #reading: Reading | undefined;
-  /** Whether this member's strikes (failed checks) in the last result apply to its current state, and not to a state that was replaced. */
+  /** Whether this member's mismatches in the last result apply to its current state, and not to a state that was replaced. */
   #isOwn = false;
   /** Whether `#isOwn` is only a guess. A state in memory saves no metadata, so it is unknown whether its fault survived a restart. */
   #isAssumed = false;
@@ -81,7 +81,7 @@ export class Verifier implements Part {
 
   /** Whether the current state of this member has differed from that of the majority. */
   get differs(): boolean {
-    return this.#isOwn && this.#strikes > 0;
+    return this.#isOwn && this.#mismatches > 0;
   }
 
   /** The log index at which the present state of this member was found equal to that of a majority, or 0. It is 0 during a dispute. */
@@ -105,8 +105,8 @@ export class Verifier implements Part {
     let [isOver, askAt] = [index === 0 || isAlone, -Infinity];
     return () => {
       isOver ||= this.#attended !== outdated && (this.#attended?.index ?? 0) >= index;
-      // A member with strikes is compared after a restart, whatever that costs.
-      isOver ||= state.now >= giveUpAt || (!this.checks.isCheap && this.#strikes === 0);
+      // A member with mismatches is compared after a restart, whatever that costs.
+      isOver ||= state.now >= giveUpAt || (!this.checks.isCheap && this.#mismatches === 0);
       if (isOver || state.leader === undefined || state.now < askAt) return isOver;
       askAt = state.now + raft.heartbeatIntervalMs / 2;
       this.#askForCheck(state.leader, state.currentTerm, "if cheap");
@@ -207,22 +207,22 @@ export class Verifier implements Part {
       this.checks.cost = cost;
       // A damaged state is wrong whatever the majority has, so the member repairs it without an operator.
       if (isRead && isDamaged(result.checksum)) this.#node.damage.onFound("some records");
-      // Without a majority, a check repeats the earlier strikes, and says nothing about the present state.
+      // Without a majority, a check repeats the earlier mismatches, and says nothing about the present state.
       const isJudged = isRead && verdictFor(id, verification)?.result === "differs";
       const isFirst = this.last === undefined && this.#settings.stateMachine.durable === undefined;
       this.#isAssumed = !isJudged && (isFirst || this.#isAssumed);
       this.#save(
-        this.#withOwnStrikes(verification),
-        isJudged || isFirst || (this.#isOwn && this.#strikes > 0),
+        this.#withOwnMismatches(verification),
+        isJudged || isFirst || (this.#isOwn && this.#mismatches > 0),
       );
-      // Members with strikes report that they cannot lead only after the next heartbeat, but the caller of `verify` may hand over at once.
+      // Members with mismatches report that they cannot lead only after the next heartbeat, but the caller of `verify` may hand over at once.
       for (const peer of this.#node.state.leadership?.progress.keys() ?? [])
-        if ((verdictFor(peer, verification)?.strikes ?? 0) > 0)
+        if ((verdictFor(peer, verification)?.mismatches ?? 0) > 0)
           this.#node.report({ type: "eligibility", peer, isIneligible: true });
       if (!isAsked) this.#makeUpFor(reason, leader, verification.term);
       if (!isFirst) return;
     } else this.#makeUpFor(reason, leader, verification.term);
-    if (this.#strikes > 0 && (!this.#isOwn || this.#isAssumed))
+    if (this.#mismatches > 0 && (!this.#isOwn || this.#isAssumed))
       this.#askForCheck(leader, verification.term, "always");
   }
 
@@ -240,22 +240,22 @@ export class Verifier implements Part {
   }
 
   /**
-   * Keeps this member's strike count during a quarantine. A leader that missed earlier results counts too few, which would end the
+   * Keeps this member's count of mismatches during a quarantine. A leader that missed earlier results counts too few, which would end the
    * quarantine.
    */
-  #withOwnStrikes(verification: Verification): Verification {
+  #withOwnMismatches(verification: Verification): Verification {
     const own = verdictFor(this.#settings.raft.id, verification);
     const isOpen = own?.result === "differs" || own?.result === "unchecked";
     if (this.quarantine === undefined || !isOpen) return verification;
-    const kept = { ...own, strikes: Math.max(own.strikes, this.#strikes) };
+    const kept = { ...own, mismatches: Math.max(own.mismatches, this.#mismatches) };
     return {
       ...verification,
       members: verification.members.map((each) => (each === own ? kept : each)),
     };
   }
 
-  get #strikes(): number {
-    return verdictFor(this.#settings.raft.id, this.last)?.strikes ?? 0;
+  get #mismatches(): number {
+    return verdictFor(this.#settings.raft.id, this.last)?.mismatches ?? 0;
   }
 
   #save(verification: Verification, isOwn: boolean): void {
@@ -274,7 +274,7 @@ export class Verifier implements Part {
     const isRoutine =
       isSupervised && level !== "error" && outcome === (this.last?.outcome ?? "equal");
     const hasSuspect = verification.members.some(
-      (each) => each.strikes > 0 || each.reason === IN_DOUBT,
+      (each) => each.mismatches > 0 || each.reason === IN_DOUBT,
     );
     if (level === "error" || hasSuspect) this.isDisputed = isSupervised;
     else if (outcome === "equal") this.isDisputed = false;
@@ -283,7 +283,7 @@ export class Verifier implements Part {
     this.last = verification;
     this.#isOwn = isOwn;
     const before = this.quarantine;
-    const isQuarantined = isOwn && this.#strikes >= QUARANTINE_STRIKES;
+    const isQuarantined = isOwn && this.#mismatches >= QUARANTINE_MISMATCHES;
     this.quarantine = isQuarantined
       ? `${name} answers no clients, because its state differs from that of the majority: ${isSupervised ? waysOut(name) : `run "quorate repair ${name}"`}`
       : undefined;

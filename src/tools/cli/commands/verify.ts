@@ -17,8 +17,8 @@ import {
 
 const FOR_A_CHECK = " to find the leader, and an hour for a check";
 
-/** See `MemberVerdict.strikes`. */
-const QUARANTINE_STRIKES = 2;
+/** See `MemberVerdict.mismatches`. */
+const QUARANTINE_MISMATCHES = 2;
 
 type RepairFlags = ClientFlags & { readonly from?: string; readonly yes?: true };
 
@@ -168,7 +168,7 @@ function textOf(verification: Verification): string {
       : ["", tableWithHeadings(["MEMBER", "DIFFERS IN TABLE", "FROM KEY", "TO KEY"], ranges)]),
     "",
     summaryOf(verification, `at index ${index}`),
-    ...remarksOnStrikes(verification),
+    ...remarksOnMismatches(verification),
   ].join("\n");
 }
 
@@ -206,15 +206,17 @@ function adviceOn(verification: Verification): readonly string[] {
 /** Whether the member with this name is in quarantine, according to a check. */
 export function isQuarantined(name: string, check: Verification | undefined): boolean {
   return (
-    check?.members.some(({ id, strikes }) => id === name && strikes >= QUARANTINE_STRIKES) === true
+    check?.members.some(
+      ({ id, mismatches }) => id === name && mismatches >= QUARANTINE_MISMATCHES,
+    ) === true
   );
 }
 
-function remarksOnStrikes({ members }: Verification): readonly string[] {
+function remarksOnMismatches({ members }: Verification): readonly string[] {
   return members
-    .filter(({ strikes }) => strikes > 0)
-    .map(({ id, strikes }) =>
-      strikes >= QUARANTINE_STRIKES
+    .filter(({ mismatches }) => mismatches > 0)
+    .map(({ id, mismatches }) =>
+      mismatches >= QUARANTINE_MISMATCHES
         ? `${id} is in quarantine: it answers no clients until it is repaired.`
         : `${id} is about to stop answering clients: it is checked again, and goes into quarantine if it still differs.`,
     );
@@ -226,7 +228,7 @@ export function remarksOnCheck(verification: Verification | undefined): readonly
   const when = `${durationOf(Math.max(0, Date.now() - verification.time))} ago`;
   return [
     summaryOf(verification, when),
-    ...remarksOnStrikes(verification),
+    ...remarksOnMismatches(verification),
     ...(verification.outcome === "equal" ? [] : ["To see more: quorate verify"]),
   ];
 }

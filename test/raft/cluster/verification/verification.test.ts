@@ -63,7 +63,7 @@ describe.each([{ inMemory: false }, { inMemory: true }])("with %o", (options) =>
     expect(first.members[1]).toMatchObject({
       id: "n2",
       result: "differs",
-      strikes: 1,
+      mismatches: 1,
       records: 300,
     });
     expect(first.members[1]?.differences).toEqual([
