@@ -54,14 +54,14 @@ groups:
           summary: "The disk of {{ $labels.member }} often needs more than 250 ms for a write."
           guide: docs/guides/slow-members.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateDiskFillsUp
-        expr: (quorate_disk_room_bytes > 0) < quorate_disk_used_bytes / 4
+        expr: (quorate_disk_available_bytes > 0) < quorate_disk_used_bytes / 4
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "The data of {{ $labels.member }} can grow by less than a quarter."
           guide: docs/guides/full-disk.md
       - alert: QuorateDiskFull
-        expr: quorate_disk_room_bytes == 0
+        expr: quorate_disk_available_bytes == 0
         for: 1m
         labels: { severity: critical }
         annotations:

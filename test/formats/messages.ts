@@ -201,7 +201,7 @@ const status: Required<RemoteStatus> = {
   needsOperator: true,
   tolerance: 1,
   traffic: { writes: 1, writeMs: 2, reads: 3, readMs: 4 },
-  disk: { usedBytes: 5, freeBytes: 6, reserveBytes: 8, roomBytes: -9 },
+  disk: { usedBytes: 5, freeBytes: 6, reserveBytes: 8, availableBytes: -9 },
   space: "full",
   verification,
   remark: "a remark",

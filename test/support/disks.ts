@@ -9,9 +9,14 @@ export const LOW: DiskUsage = usage(10);
 export const FULL: DiskUsage = usage(-1);
 export const EXHAUSTED: DiskUsage = usage(-39);
 
-function usage(roomMib: number): DiskUsage {
-  const freeBytes = (40 + roomMib) * MIB;
-  return { usedBytes: 10 * MIB, freeBytes, reserveBytes: 40 * MIB, roomBytes: roomMib * MIB };
+function usage(availableMib: number): DiskUsage {
+  const freeBytes = (40 + availableMib) * MIB;
+  return {
+    usedBytes: 10 * MIB,
+    freeBytes,
+    reserveBytes: 40 * MIB,
+    availableBytes: availableMib * MIB,
+  };
 }
 
 export class Disks {

@@ -35,10 +35,15 @@ const MIB = 2 ** 20;
 
 /** The measurements of a disk at each level. */
 export const USAGE: Readonly<Record<SpaceLevel, DiskUsage>> = {
-  ok: { usedBytes: MIB, freeBytes: 1000 * MIB, reserveBytes: 4 * MIB, roomBytes: 400 * MIB },
-  low: { usedBytes: MIB, freeBytes: 5 * MIB, reserveBytes: 4 * MIB, roomBytes: MIB / 8 },
-  full: { usedBytes: MIB, freeBytes: 3 * MIB, reserveBytes: 4 * MIB, roomBytes: -MIB },
-  exhausted: { usedBytes: MIB, freeBytes: MIB / 2, reserveBytes: 4 * MIB, roomBytes: -3.5 * MIB },
+  ok: { usedBytes: MIB, freeBytes: 1000 * MIB, reserveBytes: 4 * MIB, availableBytes: 400 * MIB },
+  low: { usedBytes: MIB, freeBytes: 5 * MIB, reserveBytes: 4 * MIB, availableBytes: MIB / 8 },
+  full: { usedBytes: MIB, freeBytes: 3 * MIB, reserveBytes: 4 * MIB, availableBytes: -MIB },
+  exhausted: {
+    usedBytes: MIB,
+    freeBytes: MIB / 2,
+    reserveBytes: 4 * MIB,
+    availableBytes: -3.5 * MIB,
+  },
 };
 
 /** Maximum duration of a sync on a healed disk. */

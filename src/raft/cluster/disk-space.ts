@@ -90,8 +90,8 @@ export class Space implements Part {
   /** Size limit in bytes for the commands since the last snapshot. The same limit applies to the older commands that the log keeps. */
   get logBytes(): number {
     if (this.#usage === undefined) return Infinity;
-    const { roomBytes, reserveBytes, freeBytes } = this.#usage;
-    return Math.max(MARK_BYTES, roomBytes / 8, Math.min(reserveBytes, freeBytes) / 32);
+    const { availableBytes, reserveBytes, freeBytes } = this.#usage;
+    return Math.max(MARK_BYTES, availableBytes / 8, Math.min(reserveBytes, freeBytes) / 32);
   }
 
   /** Whether the storage measures its disk. */
@@ -210,19 +210,22 @@ export class Space implements Part {
     this.level = level;
     if (level === former) return;
     const { logger } = this.#settings;
-    const { usedBytes, freeBytes, roomBytes } = usage;
+    const { usedBytes, freeBytes, availableBytes } = usage;
     const sizes = `the data takes ${sizeOf(usedBytes)}, and ${sizeOf(freeBytes)} are free`;
     if (isFull(level) && !isFull(former))
       logger.error(`the disk has no room for new data: ${sizes}; ${ADVICE}`);
     else if (isFull(former) && !isFull(level))
       logger.info(`the disk has room for new data again: ${sizes}`);
     else if (level === "low")
-      this.#warn(`disk space is low: ${sizes}; there is room for ${sizeOf(roomBytes)} more`, level);
+      this.#warn(
+        `disk space is low: ${sizes}; there is room for ${sizeOf(availableBytes)} more`,
+        level,
+      );
   }
 
   #report(
     state: Readonly<RaftState>,
-    { roomBytes, reserveBytes, freeBytes }: DiskUsage,
+    { availableBytes, reserveBytes, freeBytes }: DiskUsage,
     refusesSnapshots: boolean,
   ): void {
     const { leader: to, lastApplied, now, currentTerm: term } = state;
@@ -231,12 +234,12 @@ export class Space implements Part {
     const level = refusesSnapshots ? "full" : this.level;
     const last = this.#reported;
     // If space is low, the leader needs frequent reports of the applied index to limit new commands.
-    const isUrgent = lastApplied !== last.lastApplied && roomBytes < 16 * reserveBytes;
+    const isUrgent = lastApplied !== last.lastApplied && availableBytes < 16 * reserveBytes;
     const isDue = now - last.at >= (isUrgent ? raft.heartbeatIntervalMs : REPORT_MS);
     if (!isDue && to === last.to && level === last.level) return;
     this.#reported = { at: now, to, lastApplied, level };
     // A command takes up to three times its size for a while.
-    const spareBytes = Math.max(roomBytes, Math.min(reserveBytes, freeBytes) / 4);
+    const spareBytes = Math.max(availableBytes, Math.min(reserveBytes, freeBytes) / 4);
     const windowBytes = Math.floor(Math.max(2 * MARK_BYTES, spareBytes / 3));
     const header = { type: "SpaceReport", from: raft.id, to, term } as const;
     const report = { ...header, level, windowBytes, lastApplied, refusesSnapshots };
@@ -309,10 +312,10 @@ export function isFull(level: SpaceLevel): boolean {
 
 /** Returns how full a disk is. A full disk counts as full until it has a margin of free space, because disk usage fluctuates. */
 function levelOf(
-  { roomBytes, reserveBytes, usedBytes }: DiskUsage,
+  { availableBytes, reserveBytes, usedBytes }: DiskUsage,
   former: SpaceLevel,
 ): SpaceLevel {
-  if (roomBytes < -0.75 * reserveBytes) return "exhausted";
-  if (roomBytes <= (isFull(former) ? reserveBytes / 16 : 0)) return "full";
-  return roomBytes < Math.max(usedBytes / 4, reserveBytes / 2) ? "low" : "ok";
+  if (availableBytes < -0.75 * reserveBytes) return "exhausted";
+  if (availableBytes <= (isFull(former) ? reserveBytes / 16 : 0)) return "full";
+  return availableBytes < Math.max(usedBytes / 4, reserveBytes / 2) ? "low" : "ok";
 }

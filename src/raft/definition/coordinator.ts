@@ -345,9 +345,11 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   #unserializableText(): string {
-    const roomBytes = this.#host.roomBytes();
+    const availableBytes = this.#host.availableBytes();
     const room =
-      roomBytes === undefined ? "" : `, and has room for ${sizeOf(Math.max(0, roomBytes))} more`;
+      availableBytes === undefined
+        ? ""
+        : `, and has room for ${sizeOf(Math.max(0, availableBytes))} more`;
     return `it saves no snapshot and no backup, because ${privateText("RAFT_UNSUPPORTED", `${this.unserializable}`)}. The log grows${room}. Remove the value with a command, or convert it in the upgrade of a new version`;
   }
 

@@ -212,7 +212,7 @@ export interface MachineHost {
   savedIndex(): LogIndex;
   leader(): NodeId | undefined;
   /** Returns the space in bytes that new data may still take, if the storage measures it. */
-  roomBytes(): number | undefined;
+  availableBytes(): number | undefined;
   /** Saves the last snapshot and the entries after it as a backup. Resolves with its location, or `undefined` if the storage keeps none. */
   keepLog(): Promise<string | undefined>;
 }

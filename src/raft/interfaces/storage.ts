@@ -35,7 +35,7 @@ export interface DiskUsage {
   /** Space that is reserved for the log, for deletes and for compactions. New data must not use it. */
   readonly reserveBytes: number;
   /** Space that new data may still take. Negative if a part of the reserve is in use. */
-  readonly roomBytes: number;
+  readonly availableBytes: number;
 }
 
 /** The values of `SpaceLevel`. Do not rename them: messages between members and the status contain these strings. */

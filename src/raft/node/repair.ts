@@ -230,7 +230,7 @@ class Repair {
     if (this.#settings.extension.supervised?.snapshotObstacle !== undefined)
       return await keepLog(this.#settings, state);
     // Limits the backup to the free room, because a full disk would make the cluster refuse new data.
-    let room = storage.diskUsage?.roomBytes ?? Infinity;
+    let room = storage.diskUsage?.availableBytes ?? Infinity;
     const isStopped = (): boolean => this.#isStopped;
     async function* chunks(): AsyncGenerator<Uint8Array> {
       stateMachine.durable?.skipDamage?.();

@@ -52,7 +52,7 @@ export class Supervisor<Result> {
       logAtStart: { index: state.log.lastIndex, term: state.currentTerm },
       savedIndex: () => node.snapshots.stored.savedIndex,
       leader: () => state.leader,
-      roomBytes: () => storage.diskUsage?.roomBytes,
+      availableBytes: () => storage.diskUsage?.availableBytes,
       keepLog: () => {
         const kept = keepLog(settings, state);
         node.track(kept.catch(() => undefined));

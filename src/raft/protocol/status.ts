@@ -129,7 +129,7 @@ const statusRule = namedFields({
       usedBytes: natural,
       freeBytes: natural,
       reserveBytes: natural,
-      roomBytes: must<number>("a number", Number.isFinite),
+      availableBytes: must<number>("a number", Number.isFinite),
     }),
   ),
   space: spaceRule,

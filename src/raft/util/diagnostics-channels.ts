@@ -56,7 +56,7 @@ export interface MonitoringEvents {
     /** Space that new data must leave free. */
     readonly reserveBytes: number;
     /** Space that new data may still take. If it is not above 0, the cluster refuses new data. */
-    readonly roomBytes: number;
+    readonly availableBytes: number;
   };
   /** A member has compared its wall clock with the others. It does so once a second while there is a leader. */
   readonly "quorate:clock": {

@@ -104,9 +104,9 @@ export class Metrics {
     "quorate_disk_free_bytes",
     "Space that is left on the disk of the member.",
   );
-  readonly #room = new Metric(
+  readonly #available = new Metric(
     "gauge",
-    "quorate_disk_room_bytes",
+    "quorate_disk_available_bytes",
     "Space that new data may still take on the disk of the member. At 0, the cluster refuses new data.",
   );
   readonly #clockError = new Metric(
@@ -201,8 +201,8 @@ export class Metrics {
       this.#syncs.observe(labels, durationMs / 1000);
       this.#written.add(labels, bytes);
     },
-    "quorate:disk": ({ member, usedBytes, freeBytes, roomBytes }) => {
-      this.#room.set({ member }, Math.max(0, roomBytes));
+    "quorate:disk": ({ member, usedBytes, freeBytes, availableBytes }) => {
+      this.#available.set({ member }, Math.max(0, availableBytes));
       this.#used.set({ member }, usedBytes);
       this.#free.set({ member }, freeBytes);
     },
@@ -264,7 +264,7 @@ export class Metrics {
       this.#written,
       this.#used,
       this.#free,
-      this.#room,
+      this.#available,
       this.#clockError,
       this.#clocksAgree,
       this.#snapshots,

@@ -54,7 +54,7 @@ test("a full disk stays full until it has some room", async () => {
   const { follower, propose, set } = await start();
 
   await set(FULL, follower);
-  await set({ ...FULL, roomBytes: MIB }, follower);
+  await set({ ...FULL, availableBytes: MIB }, follower);
 
   expect(await failureOf(propose(LARGE))).toMatchObject(NO_SPACE);
 });

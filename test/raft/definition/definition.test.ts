@@ -24,7 +24,7 @@ function member<State extends object>(initial: State, change: (state: State) => 
     logAtStart: { index: 0, term: 0 },
     savedIndex: () => 0,
     leader: () => "n1/a",
-    roomBytes: () => undefined,
+    availableBytes: () => undefined,
     keepLog: async () => undefined,
   });
   let index = 0;

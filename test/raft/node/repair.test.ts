@@ -37,7 +37,7 @@ function keeping(
 }
 
 test("a repair whose snapshot has not fitted on the disk resolves when there is room", async () => {
-  const diskUsage = { usedBytes: 0, freeBytes: 2 ** 40, reserveBytes: 8, roomBytes: 2 ** 40 };
+  const diskUsage = { usedBytes: 0, freeBytes: 2 ** 40, reserveBytes: 8, availableBytes: 2 ** 40 };
   const { cluster } = await forked(["n2"], {
     inMemory: true,
     storage: (storage: Storage) =>

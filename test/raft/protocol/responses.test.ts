@@ -79,7 +79,7 @@ const STATUS: RemoteStatus = {
   members: [MEMBER],
   waitingFor: undefined,
   traffic: { writes: 1, writeMs: 2, reads: 3, readMs: 4 },
-  disk: { usedBytes: 3e12, freeBytes: 4e12, reserveBytes: 5, roomBytes: -6 },
+  disk: { usedBytes: 3e12, freeBytes: 4e12, reserveBytes: 5, availableBytes: -6 },
   space: "full",
 };
 

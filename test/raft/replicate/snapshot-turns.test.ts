@@ -173,7 +173,7 @@ test("rule 149: a member with a short disk waits for no turn", async () => {
   await run(21_000);
 
   Object.defineProperty(storageOf(2), "diskUsage", {
-    value: { ...LOW, roomBytes: 1, freeBytes: 2 ** 24 },
+    value: { ...LOW, availableBytes: 1, freeBytes: 2 ** 24 },
   });
   for (let n = 0; n < 5; n += 1) await settle(at(1).propose("add", "x".repeat(500_000)));
   await run(500);

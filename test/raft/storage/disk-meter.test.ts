@@ -40,7 +40,11 @@ function diskOf(totalMib: number) {
     const storage = new LogStorage({ ...folder, gauge }, { segmentBytes: 4 * MIB, ...settings });
     onTestFinished(() => storage.close());
     await storage.open(identity);
-    return { storage, sizeOf, roomMib: () => (storage.diskUsage?.roomBytes ?? NaN) / MIB };
+    return {
+      storage,
+      sizeOf,
+      availableMib: () => (storage.diskUsage?.availableBytes ?? NaN) / MIB,
+    };
   };
   return { use, open };
 }
@@ -64,23 +68,23 @@ test.each([
     const disk = diskOf(totalMib);
     Object.assign(disk.use, { foreignMib, stateMib: 10 });
 
-    const { storage, roomMib } = await disk.open({ ...settings, segmentBytes: 64 * 1024 });
+    const { storage, availableMib } = await disk.open({ ...settings, segmentBytes: 64 * 1024 });
 
     expect(storage.diskUsage?.reserveBytes).toBe(reserveMib * MIB);
-    expect(roomMib()).toBeCloseTo(limitMib - 10, 0);
+    expect(availableMib()).toBeCloseTo(limitMib - 10, 0);
   },
 );
 
 test("room that a compaction returns is noticed at the next measurement, also if counting the files is slow", async () => {
   const disk = diskOf(120);
   Object.assign(disk.use, { stateMib: 50, countMs: 500 });
-  const { roomMib } = await disk.open({ segmentBytes: 64 * 1024 });
-  const before = roomMib();
+  const { availableMib } = await disk.open({ segmentBytes: 64 * 1024 });
+  const before = availableMib();
 
   disk.use.stateMib = 20;
 
   expect(before).toBeLessThan(0);
-  await expect.poll(roomMib, { timeout: 8000 }).toBeGreaterThan(20);
+  await expect.poll(availableMib, { timeout: 8000 }).toBeGreaterThan(20);
 });
 
 test("the files of the log are smaller on a small disk", async () => {
@@ -131,12 +135,12 @@ test("the files of compacted entries are removed without a further write if spac
 });
 
 test("a snapshot that is being written takes no room, because it replaces another one", async () => {
-  const { storage, roomMib } = await diskOf(120).open({ segmentBytes: 64 * 1024 });
-  const before = roomMib();
+  const { storage, availableMib } = await diskOf(120).open({ segmentBytes: 64 * 1024 });
+  const before = availableMib();
 
   for (let chunk = 0; chunk < 80; chunk += 1)
     await storage.stageChunk("next", chunk, new Uint8Array(MIB / 8));
 
   await expect.poll(() => storage.diskUsage?.usedBytes).toBeGreaterThan(10 * MIB);
-  expect(roomMib()).toBeCloseTo(before, 0);
+  expect(availableMib()).toBeCloseTo(before, 0);
 });

@@ -51,8 +51,8 @@ const CASES: Readonly<
     'sync_duration_seconds_bucket{le="1"}': ["0+100"],
     'sync_duration_seconds_bucket{le="+Inf"}': ["0+100"],
   },
-  DiskFillsUp: { disk_used_bytes: ["100"], disk_room_bytes: ["24", "26"] },
-  DiskFull: { disk_room_bytes: ["0", "1"] },
+  DiskFillsUp: { disk_used_bytes: ["100"], disk_available_bytes: ["24", "26"] },
+  DiskFull: { disk_available_bytes: ["0", "1"] },
   HeapFillsUp: {
     'memory_bytes{type="heap"}': ["81", "79"],
     'memory_bytes{type="heap-limit"}': ["100"],

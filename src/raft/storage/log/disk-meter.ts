@@ -111,7 +111,7 @@ export class DiskMeter {
 
   /** Whether little room is left. */
   get isNear(): boolean {
-    return this.usage !== undefined && this.usage.roomBytes < 4 * this.usage.reserveBytes;
+    return this.usage !== undefined && this.usage.availableBytes < 4 * this.usage.reserveBytes;
   }
 
   async #measure(): Promise<void> {
@@ -134,8 +134,10 @@ export class DiskMeter {
     // The next snapshot is written before the current one is removed.
     const neededBytes = Math.max(reserveBytes, current + reserveBytes / 2);
     const aboveReserve = freeBytes + this.#ballastBytes + others - neededBytes;
-    const roomBytes = Math.floor(Math.min(aboveReserve, quotaBytes - usedBytes + passingBytes));
-    this.usage = { usedBytes, freeBytes, reserveBytes, roomBytes };
+    const availableBytes = Math.floor(
+      Math.min(aboveReserve, quotaBytes - usedBytes + passingBytes),
+    );
+    this.usage = { usedBytes, freeBytes, reserveBytes, availableBytes };
     this.#untilNext = Math.min(this.#untilNext, this.#stepBytes);
     // A power of two, so that the size seldom changes, and files can be reused.
     const fitting = 2 ** Math.floor(Math.log2(Math.min(freeBytes, capacity) / 32));
@@ -146,8 +148,8 @@ export class DiskMeter {
   /** Number of bytes that may be written between two measurements. */
   get #stepBytes(): number {
     if (this.usage === undefined) return Infinity;
-    const { roomBytes, reserveBytes, freeBytes } = this.usage;
-    return Math.max(roomBytes / 16, Math.min(reserveBytes, freeBytes) / 64);
+    const { availableBytes, reserveBytes, freeBytes } = this.usage;
+    return Math.max(availableBytes / 16, Math.min(reserveBytes, freeBytes) / 64);
   }
 
   async #count(freeBytes: number): Promise<void> {

@@ -388,7 +388,7 @@ function decorate(line: string, reply: Report | undefined): string {
   if (space === "low")
     return styled(
       "yellow",
-      `${text} (room for only ${sizeOf(Math.max(0, disk?.roomBytes ?? 0))} more)`,
+      `${text} (room for only ${sizeOf(Math.max(0, disk?.availableBytes ?? 0))} more)`,
     );
   if (space !== "ok") return styled("red", `${text} (no room for new data)`);
   if (waitingFor !== undefined) return styled("yellow", text);
