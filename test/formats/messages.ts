@@ -199,7 +199,7 @@ const status: Required<RemoteStatus> = {
   members: [member],
   waitingFor: "a reason",
   needsOperator: true,
-  tolerance: 1,
+  failureTolerance: 1,
   traffic: { writes: 1, writeMs: 2, reads: 3, readMs: 4 },
   disk: { usedBytes: 5, freeBytes: 6, reserveBytes: 8, availableBytes: -9 },
   space: "full",

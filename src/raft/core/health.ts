@@ -64,7 +64,7 @@ export function isStalled({ now, options }: Readonly<RaftState>, peer: Progress)
 }
 
 /** Returns how many of the voters that respond and store entries a leader can do without. In a joint configuration, the weaker half counts. */
-export function toleranceOf(state: Readonly<RaftState>): number | undefined {
+export function failureToleranceOf(state: Readonly<RaftState>): number | undefined {
   const { leadership, now, options } = state;
   if (leadership === undefined) return undefined;
   const works = ({ id }: Member): boolean => {

@@ -17,7 +17,7 @@ import type { NodeLimits, Settings, SnapshotPolicy } from "./options.ts";
 import type { RaftOptions } from "../core/options.ts";
 import { version } from "../util/environment.ts";
 import type { PastEvent } from "./events.ts";
-import { isStalled, toleranceOf } from "../core/health.ts";
+import { isStalled, failureToleranceOf } from "../core/health.ts";
 import { logEndOf } from "./survivors.ts";
 import type { NodeId, TermRun } from "../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
@@ -49,7 +49,7 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
   readonly progress?: string | undefined;
   /** Number of further voters that can fail before the cluster stops. Only the leader knows it. */
-  readonly tolerance: number | undefined;
+  readonly failureTolerance: number | undefined;
   /** The leader and its address, if known. A leader names itself. */
   readonly leaderHint: LeaderHint | undefined;
   /** Disk usage as measured in the last few seconds. `undefined` if the storage does not measure it. */
@@ -114,7 +114,7 @@ export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
       (isOutside(driver.raft.state) ? outside : undefined),
     needsOperator: driver.supervisor?.needsOperator,
     progress: driver.progress,
-    tolerance: toleranceOf(driver.raft.state),
+    failureTolerance: failureToleranceOf(driver.raft.state),
     leaderHint: driver.leaderHint,
     disk: storage.diskUsage,
     space: storage.diskUsage && space.level,

@@ -53,7 +53,7 @@ export interface RemoteStatus {
   /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
   readonly progress?: string | undefined;
   /** Number of further voters that can fail before the cluster stops. Only the leader knows it. */
-  readonly tolerance?: number | undefined;
+  readonly failureTolerance?: number | undefined;
   readonly traffic: Traffic;
   /** The space on the disk a few seconds ago. `undefined` if the node does not measure it. */
   readonly disk?: DiskUsage | undefined;
@@ -122,7 +122,7 @@ const statusRule = namedFields({
   waitingFor: optional(anyText),
   needsOperator: optional(trueOrFalse),
   progress: optional(anyText),
-  tolerance: optional(natural),
+  failureTolerance: optional(natural),
   traffic: namedFields({ writes: natural, writeMs: wholeMs, reads: natural, readMs: wholeMs }),
   disk: optional(
     namedFields({

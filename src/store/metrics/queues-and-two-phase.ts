@@ -61,11 +61,11 @@ export async function readBackupMetric(member: StoreMember): Promise<string> {
   return time.toString();
 }
 
-/** Returns the metric for the `tolerance` in the status of a leader. */
-export function toleranceMetric(tolerance: number): string {
+/** Returns the metric for the `failureTolerance` in the status of a leader. */
+export function failureToleranceMetric(failureTolerance: number): string {
   const help = "Number of further voters that may fail without stopping the cluster.";
   const failures = new Metric("gauge", "quorate_tolerated_failures", help);
-  failures.set({}, tolerance);
+  failures.set({}, failureTolerance);
   return failures.toString();
 }
 

@@ -534,7 +534,7 @@ test("an application sees the members and the leader, but no diagnostics", async
     version: undefined,
     disk: undefined,
     space: undefined,
-    tolerance: undefined,
+    failureTolerance: undefined,
   });
   expect(ready?.type === "done" && membersFrom(ready.value)).toEqual(visible);
 });

@@ -145,9 +145,9 @@ async function list(client: RaftClient, flags: ClientFlags): Promise<Answer> {
   const fresh = answer === leader ? undefined : await bestInformed(settings);
   const status = fresh ?? answer.value;
   const askAt: Ask = (member) => askMember(member, status, settings);
-  const { leaderHint = null, members: known, waitingFor = null, tolerance = null } = status;
+  const { leaderHint = null, members: known, waitingFor = null, failureTolerance = null } = status;
   const quarantined = known.flatMap(({ id }) => (isQuarantined(id, status.verification) ? id : []));
-  const json = { leader: leaderHint, members: known, tolerance, waitingFor, quarantined };
+  const json = { leader: leaderHint, members: known, failureTolerance, waitingFor, quarantined };
   const exitCode = leaderHint === null ? 1 : 0;
   if (flags.json) return { json, exitCode };
   const rows = sorted(known).map((member) => rowOf(member, status));
@@ -181,7 +181,7 @@ function rowOf(
 
 /** Explains what a person can do about members that do not take part, and about a change that is in progress. */
 async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
-  const { id, address, members: known, waitingFor, tolerance, verification: check } = status;
+  const { id, address, members: known, waitingFor, failureTolerance, verification: check } = status;
   if (known.length === 0)
     return [`${id} at ${address} does not belong to a cluster yet: ${waitingFor ?? "it waits"}`];
   if (status.role !== "leader") return await remarksWithoutLeader(status, askAt);
@@ -191,7 +191,7 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
     ? [`The leader waits: ${waitingFor}`]
     : [`A change is in progress: ${waitingFor}`, "To cancel it: quorate members cancel"];
   return [
-    ...(tolerance === undefined ? [] : ["", describeTolerance(tolerance)]),
+    ...(failureTolerance === undefined ? [] : ["", describeFailureTolerance(failureTolerance)]),
     ...(waitingFor === undefined ? [] : ["", ...waits]),
     ...(await remarksOnProgress(status, askAt)),
     ...known
@@ -224,7 +224,7 @@ async function remarksOnProgress(leader: RemoteStatus, askAt: Ask): Promise<read
   ].flatMap(({ id, progress }) => (progress === undefined ? [] : ["", `${id} ${progress}.`]));
 }
 
-function describeTolerance(voters: number): string {
+function describeFailureTolerance(voters: number): string {
   if (voters === 0) return "The cluster stops if one more voter fails.";
   return `The cluster survives the failure of ${voters} more ${voters === 1 ? "voter" : "voters"}.`;
 }

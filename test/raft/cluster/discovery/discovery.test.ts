@@ -643,8 +643,8 @@ describe("rule 131: healing", () => {
     kill(leader.id);
     await cluster.clock.advance(15_000);
     expect(await voters()).toBe("abcd".replace(leader.id, ""));
-    const { currentTerm, tolerance } = (await cluster.leader()).status();
-    expect(tolerance).toBe(1);
+    const { currentTerm, failureTolerance } = (await cluster.leader()).status();
+    expect(failureTolerance).toBe(1);
 
     await start(leader.id);
     await cluster.clock.advance(3_000);
@@ -660,7 +660,7 @@ describe("rule 131: healing", () => {
     await cluster.clock.advance(100_000);
     expect(await roles()).toBe("abc+");
     expect((await cluster.leader()).status()).toMatchObject({
-      tolerance: 0,
+      failureTolerance: 0,
       waitingFor: "the voter c is silent: start another instance",
     });
     await start("d");

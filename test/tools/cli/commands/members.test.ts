@@ -209,7 +209,7 @@ In other cases, remove the cause and restart it.
         member("n2", { isLeaving: true, entriesBehind: 0, lastHeardMs: 7 }),
         member("n3", { isLeaving: false, entriesBehind: 40, lastHeardMs: 65_000 }),
       ],
-      tolerance: 0,
+      failureTolerance: 0,
       waitingFor: "n3 is silent: start another instance",
     });
     expect((await quorate("members", ...place)).stdout)
