@@ -75,7 +75,7 @@ groups:
           summary: "A member uses more than 80 % of its heap."
           guide: docs/reference/cluster.md#memory
       - alert: QuorateClockWrong
-        expr: quorate_clock_error_seconds != 0 or quorate_clocks_agree == 0
+        expr: quorate_clock_offset_seconds != 0 or quorate_clocks_agree == 0
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -178,7 +178,7 @@ const member: Required<MemberStatus> = {
   space: "low",
   zone: "east",
   isLeaving: true,
-  clockErrorMs: -3,
+  clockOffsetMs: -3,
 };
 const status: Required<RemoteStatus> = {
   progress: "restores a snapshot",

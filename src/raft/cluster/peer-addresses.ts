@@ -282,7 +282,9 @@ export class Members {
   list(
     configuration: Configuration,
     peers: readonly PeerStatus[],
-    reportsOf?: (id: NodeId) => Pick<MemberStatus, "space" | "clockErrorMs" | "zone" | "isLeaving">,
+    reportsOf?: (
+      id: NodeId,
+    ) => Pick<MemberStatus, "space" | "clockOffsetMs" | "zone" | "isLeaving">,
   ): readonly MemberStatus[] {
     return membersOf(configuration).map(({ id, address }) => {
       const peer = peers.find((each) => each.id === id);

@@ -105,7 +105,7 @@ export class WallClocks implements Part {
    * Returns by how many milliseconds a member's clock is ahead of the agreed time, or `undefined` if it is close or unknown. Without
    * an agreed time, compares with the local clock.
    */
-  errorOf(id: NodeId): number | undefined {
+  offsetOf(id: NodeId): number | undefined {
     const reading = this.#isComparing ? undefined : this.#readings.get(id);
     const correction = this.#correction ?? 0;
     if (reading === undefined || isNear(reading, correction)) return undefined;
@@ -197,14 +197,14 @@ export class WallClocks implements Part {
     return steady && middleOf(steady);
   }
 
-  /** Logs wrong clocks. Each member logs its own clock error, and the leader logs the errors of all members. */
+  /** Logs wrong clocks. Each member logs its own clock offset, and the leader logs the offsets of all members. */
   #report(): void {
     if (this.#isComparing) return;
     const { logger, raft, name: member } = this.#settings;
     const isLeader = this.#state.leadership !== undefined;
     const isAgreed = this.#correction !== undefined;
     if (clockChannel.hasSubscribers)
-      clockChannel.publish({ member, isAgreed, errorMs: this.errorOf(raft.id) ?? 0 });
+      clockChannel.publish({ member, isAgreed, offsetMs: this.offsetOf(raft.id) ?? 0 });
     if (isLeader && isAgreed === this.#hasLoggedDiscord) {
       this.#hasLoggedDiscord = !isAgreed;
       if (isAgreed) logger.info("a majority of the members agrees on the time again");
@@ -212,13 +212,13 @@ export class WallClocks implements Part {
     }
     if (!isAgreed) return;
     for (const id of isLeader ? this.#readings.keys() : [raft.id]) {
-      const errorMs = this.errorOf(id);
-      if (errorMs === undefined) {
+      const offsetMs = this.offsetOf(id);
+      if (offsetMs === undefined) {
         if (this.#wrong.delete(id)) logger.info(`the clock of ${nameOf(id)} is right again`);
       } else if (!this.#wrong.has(id)) {
         this.#wrong.add(id);
-        const error = `${(Math.abs(errorMs) / 1000).toFixed(1)} s ${errorMs > 0 ? "ahead" : "behind"}`;
-        logger.warn(`the clock of ${nameOf(id)} is ${error}, so it is ignored: synchronize it`);
+        const offset = `${(Math.abs(offsetMs) / 1000).toFixed(1)} s ${offsetMs > 0 ? "ahead" : "behind"}`;
+        logger.warn(`the clock of ${nameOf(id)} is ${offset}, so it is ignored: synchronize it`);
       }
     }
   }

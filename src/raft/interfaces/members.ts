@@ -28,7 +28,7 @@ export interface MemberStatus {
    * difference is unknown or at most a second. If no majority agrees on the time, the clock is compared with the clock of the reporting
    * member.
    */
-  readonly clockErrorMs?: number | undefined;
+  readonly clockOffsetMs?: number | undefined;
   /** The option `zone` of the member. Only a leader with the option `discover` knows this. */
   readonly zone?: string | undefined;
   /** Whether the member is about to stop. Only a leader with the option `discover` knows this. */

@@ -99,7 +99,7 @@ export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
     address,
     members: driver.members.list(configuration, peers, (id) => ({
       space: space.levelOf(id),
-      clockErrorMs: clocks.errorOf(id),
+      clockOffsetMs: clocks.offsetOf(id),
       ...(healing && {
         zone: healing.reportOf(id)?.zone || undefined,
         isLeaving: healing.reportOf(id)?.leavingMs !== undefined,

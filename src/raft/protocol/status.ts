@@ -97,7 +97,7 @@ const membersRule = arrayOf(
     lastHeardMs: optional(wholeMs),
     stalled: trueOrFalse,
     space: spaceRule,
-    clockErrorMs: optional(must<number>("a number", Number.isFinite)),
+    clockOffsetMs: optional(must<number>("a number", Number.isFinite)),
     zone: optional(anyText),
     isLeaving: optional(trueOrFalse),
   }),

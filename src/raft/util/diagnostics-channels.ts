@@ -64,7 +64,7 @@ export interface MonitoringEvents {
     /** Whether a majority agrees on the time. */
     readonly isAgreed: boolean;
     /** Milliseconds by which the member's clock is ahead of the majority (negative if behind). 0 if the difference is at most a second. */
-    readonly errorMs: number;
+    readonly offsetMs: number;
   };
   /** A member has taken a snapshot, or has replaced its state by the snapshot of another member. */
   readonly "quorate:snapshot": {

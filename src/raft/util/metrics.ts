@@ -109,9 +109,9 @@ export class Metrics {
     "quorate_disk_available_bytes",
     "Space that new data may still take on the disk of the member. At 0, the cluster refuses new data.",
   );
-  readonly #clockError = new Metric(
+  readonly #clockOffset = new Metric(
     "gauge",
-    "quorate_clock_error_seconds",
+    "quorate_clock_offset_seconds",
     "Time by which the clock of the member is ahead of the majority. 0 if they agree.",
   );
   readonly #clocksAgree = new Metric(
@@ -206,8 +206,8 @@ export class Metrics {
       this.#used.set({ member }, usedBytes);
       this.#free.set({ member }, freeBytes);
     },
-    "quorate:clock": ({ member, isAgreed, errorMs }) => {
-      this.#clockError.set({ member }, errorMs / 1000);
+    "quorate:clock": ({ member, isAgreed, offsetMs }) => {
+      this.#clockOffset.set({ member }, offsetMs / 1000);
       this.#clocksAgree.set({ member }, Number(isAgreed));
     },
     "quorate:snapshot": ({ member, type }) => this.#snapshots.add({ member, type }),
@@ -265,7 +265,7 @@ export class Metrics {
       this.#used,
       this.#free,
       this.#available,
-      this.#clockError,
+      this.#clockOffset,
       this.#clocksAgree,
       this.#snapshots,
       this.#verified,

@@ -80,22 +80,22 @@ async function everyMinute({ cluster, clock, db }: World): Promise<() => Promise
 
 test.each([8 * HOUR, -8 * HOUR, 90_000])(
   "store rule 86: schedules and keys follow the majority while the leader's clock is wrong by %d ms @slow",
-  async (errorMs) => {
+  async (offsetMs) => {
     const world = await start(3);
     const { cluster, clock, db, errors, leader } = world;
     const untilNext = await everyMinute(world);
     await clock.settle(db.put("code", "1", { ttlMs: 80_000 }));
 
-    errors.set(leader, errorMs);
+    errors.set(leader, offsetMs);
     await clock.advance(3_000);
 
     expect(await untilNext()).toBeLessThanOrEqual(60_000);
     const { members } = cluster.node(leader).status();
-    const wrong = members.filter(({ clockErrorMs }) => clockErrorMs !== undefined);
+    const wrong = members.filter(({ clockOffsetMs }) => clockOffsetMs !== undefined);
     expect(wrong.map(({ id }) => id)).toEqual([leader]);
-    expect(wrong[0]?.clockErrorMs).toBeCloseTo(errorMs, -2);
+    expect(wrong[0]?.clockOffsetMs).toBeCloseTo(offsetMs, -2);
     expect(cluster.log.join()).toContain(
-      `the clock of ${leader} is ${Math.abs(errorMs) / 1000}.0 s`,
+      `the clock of ${leader} is ${Math.abs(offsetMs) / 1000}.0 s`,
     );
     await clock.advance(65_000);
     expect(await untilNext()).toBeGreaterThan(0);

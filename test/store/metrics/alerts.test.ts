@@ -57,7 +57,7 @@ const CASES: Readonly<
     'memory_bytes{type="heap"}': ["81", "79"],
     'memory_bytes{type="heap-limit"}': ["100"],
   },
-  ClockWrong: { clock_error_seconds: ["-2", "0"], clocks_agree: ["1"] },
+  ClockWrong: { clock_offset_seconds: ["-2", "0"], clocks_agree: ["1"] },
   StatesDiffer: { states_equal: ["0", "1"] },
   NeedsOperator: { needs_operator: ["1", "0"] },
   NotVerified: { verification_timestamp_seconds: ["-180000", "0"] },

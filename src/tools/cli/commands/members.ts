@@ -9,7 +9,7 @@ import { asClient, clientSettings, type ClientFlags, type ClientSettings } from 
 import { call, type Answer } from "../call.ts";
 import { describeFailure, UsageError } from "../failures.ts";
 import { durationOf, tableWithHeadings } from "../terminal.ts";
-import { askEndpoints, askMember, clockErrorOf, type Report } from "./status.ts";
+import { askEndpoints, askMember, clockOffsetOf, type Report } from "./status.ts";
 import { isQuarantined, remarksOnCheck } from "./verify.ts";
 
 /** Maximum duration of a change unless `--timeout` is given. New members first have to receive the log. */
@@ -202,10 +202,10 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
         `between ${id} and ${member.id} loses large packets (MTU).`,
       ]),
     ...sorted(known).flatMap(remarksOnSpace),
-    ...sorted(known).flatMap(({ id: name, clockErrorMs: errorMs }) =>
-      errorMs === undefined
+    ...sorted(known).flatMap(({ id: name, clockOffsetMs: offsetMs }) =>
+      offsetMs === undefined
         ? []
-        : ["", `The clock of ${name} is ${clockErrorOf(errorMs)}. Synchronize it.`],
+        : ["", `The clock of ${name} is ${clockOffsetOf(offsetMs)}. Synchronize it.`],
     ),
     ...(check === undefined || check.outcome === "equal" ? [] : ["", ...remarksOnCheck(check)]),
     ...(isHealing ? [] : await remarksOnSilent(status, askAt)),

@@ -371,8 +371,8 @@ function rowOf(reply: Report): readonly string[] {
 }
 
 /** Returns a text such as "8 h ahead". */
-export function clockErrorOf(errorMs: number): string {
-  return `${durationOf(Math.abs(errorMs))} ${errorMs > 0 ? "ahead" : "behind"}`;
+export function clockOffsetOf(offsetMs: number): string {
+  return `${durationOf(Math.abs(offsetMs))} ${offsetMs > 0 ? "ahead" : "behind"}`;
 }
 
 function decorate(line: string, reply: Report | undefined): string {
@@ -382,9 +382,9 @@ function decorate(line: string, reply: Report | undefined): string {
   const waitingFor = progress === undefined ? reply.status.waitingFor : `it ${progress}`;
   // A leader can wait for a new instance for days, which must not hide its other problems.
   const text = waitingFor === undefined ? line : `${line} (waits: ${visible(waitingFor)})`;
-  const errorMs = members.find((member) => member.id === id)?.clockErrorMs;
-  if (errorMs !== undefined && space === "ok")
-    return styled("yellow", `${text} (its clock is ${clockErrorOf(errorMs)})`);
+  const offsetMs = members.find((member) => member.id === id)?.clockOffsetMs;
+  if (offsetMs !== undefined && space === "ok")
+    return styled("yellow", `${text} (its clock is ${clockOffsetOf(offsetMs)})`);
   if (space === "low")
     return styled(
       "yellow",
