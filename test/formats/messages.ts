@@ -173,7 +173,7 @@ const member: Required<MemberStatus> = {
   address: "n1:1",
   learner: false,
   entriesBehind: 1,
-  lastHeardMs: 2,
+  lastContactMs: 2,
   stalled: true,
   space: "low",
   zone: "east",

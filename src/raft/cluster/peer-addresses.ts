@@ -190,7 +190,7 @@ export class Members {
   ): string | undefined {
     const announced = this.#announced.get(id);
     const logged = loggedAddress(id, configuration);
-    const responds = peers.some((peer) => peer.id === id && peer.lastHeardMs !== undefined);
+    const responds = peers.some((peer) => peer.id === id && peer.lastContactMs !== undefined);
     return announced === undefined || responds || announced.logged === logged
       ? this.hint(id, configuration)?.address
       : logged;
@@ -294,7 +294,7 @@ export class Members {
         address: this.addressOf(id, configuration, peers) ?? address,
         learner: !isVoter(configuration, id),
         entriesBehind: peer?.entriesBehind,
-        lastHeardMs: peer?.lastHeardMs,
+        lastContactMs: peer?.lastContactMs,
         stalled: peer?.stalled ?? false,
         ...reportsOf?.(id),
       };

@@ -25,7 +25,7 @@ export interface PeerStatus {
   /** Number of entries that the leader has and the member is not known to have. */
   readonly entriesBehind: number;
   /** Time since the member's last response in milliseconds; `undefined` if none has arrived since the election. */
-  readonly lastHeardMs: number | undefined;
+  readonly lastContactMs: number | undefined;
 }
 
 /** The status of a core at one moment. An index is 0 if there is no such entry yet. */
@@ -85,7 +85,7 @@ function peerStatusOf(state: RaftState, progress: Progress): PeerStatus {
   const { log, now } = state;
   const { id, mode, matchIndex, nextIndex, active, heardAt } = progress;
   const entriesBehind = log.lastIndex - matchIndex;
-  const lastHeardMs = heardAt === -Infinity ? undefined : now - heardAt;
+  const lastContactMs = heardAt === -Infinity ? undefined : now - heardAt;
   const stalled = isStalled(state, progress);
-  return { id, mode, matchIndex, nextIndex, active, stalled, entriesBehind, lastHeardMs };
+  return { id, mode, matchIndex, nextIndex, active, stalled, entriesBehind, lastContactMs };
 }

@@ -15,7 +15,7 @@ export interface MemberStatus {
   /** Number of entries that the leader has and this member is not known to have. Only set in the leader's status. */
   readonly entriesBehind: number | undefined;
   /** Time since this member last answered the leader, in milliseconds. Only set in the leader's status. */
-  readonly lastHeardMs: number | undefined;
+  readonly lastContactMs: number | undefined;
   /**
    * Whether this member answers the leader, but has not stored any missing entry for three election timeouts. Either large packets do not
    * reach the member, or its disk hangs. Only the leader knows this; other members report `false`.

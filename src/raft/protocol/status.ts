@@ -94,7 +94,7 @@ const membersRule = arrayOf(
     address: anyText,
     learner: trueOrFalse,
     entriesBehind: optional(natural),
-    lastHeardMs: optional(wholeMs),
+    lastContactMs: optional(wholeMs),
     stalled: trueOrFalse,
     space: spaceRule,
     clockOffsetMs: optional(must<number>("a number", Number.isFinite)),

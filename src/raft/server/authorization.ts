@@ -117,7 +117,7 @@ export class Guard {
     const hidden = {
       storageId: "",
       entriesBehind: undefined,
-      lastHeardMs: undefined,
+      lastContactMs: undefined,
       stalled: false,
     };
     return members.map(({ id, address, learner }) => ({ id, address, learner, ...hidden }));

@@ -80,8 +80,8 @@ test("rule 93: an announced address is the newest unless the log has changed it 
   members.announce(peer, configuration);
   const moved = { id: "n1/1", address: "n1:other" };
   const changed = { ...configuration, voters: [moved] };
-  const responds = { id: "n1/1", lastHeardMs: 5 } as Partial<PeerStatus> as PeerStatus;
-  const silent = { ...responds, lastHeardMs: undefined };
+  const responds = { id: "n1/1", lastContactMs: 5 } as Partial<PeerStatus> as PeerStatus;
+  const silent = { ...responds, lastContactMs: undefined };
 
   const addressIn = (...known: Parameters<Members["addresses"]>): string | undefined =>
     members.addresses(...known).get("n1/1");

@@ -196,7 +196,7 @@ test("rule 37: the response to a snapshot of an earlier term does not change the
   const a = leader({ snapshot: { term: 1, index: 9 }, log: [1] });
   const before = peer(a);
   a.receive(from("b", 2).installed(0));
-  expect(peer(a)).toEqual({ ...before, lastHeardMs: 0 });
+  expect(peer(a)).toEqual({ ...before, lastContactMs: 0 });
   expect(a.sendSnapshots).toEqual([]);
 });
 

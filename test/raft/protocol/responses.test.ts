@@ -60,7 +60,7 @@ const MEMBER = {
   address: "n1:1",
   learner: false,
   entriesBehind: 0,
-  lastHeardMs: undefined,
+  lastContactMs: undefined,
   stalled: false,
 };
 const STATUS: RemoteStatus = {

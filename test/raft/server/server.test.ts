@@ -120,7 +120,7 @@ function statusWith(...addresses: readonly string[]): Omit<RemoteStatus, "traffi
     address,
     learner: false,
     entriesBehind: 3,
-    lastHeardMs: 12,
+    lastContactMs: 12,
     stalled: false,
   }));
   return {

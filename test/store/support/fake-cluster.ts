@@ -282,7 +282,7 @@ export class FakeCluster implements ClientLink {
   #status(node: string): Omit<RemoteStatus, "traffic"> {
     const isStray = this.strays.has(node);
     const members = (isStray ? [node] : (this.outdated.get(node) ?? this.members)).map((id) => {
-      const progress = { entriesBehind: undefined, lastHeardMs: undefined, stalled: false };
+      const progress = { entriesBehind: undefined, lastContactMs: undefined, stalled: false };
       return { id, address: this.advertised(id), storageId: "", learner: false, ...progress };
     });
     return {

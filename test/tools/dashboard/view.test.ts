@@ -11,7 +11,7 @@ const MEMBERS = ["n1", "n2", "n3"].map((id) => ({
   address: `${id}:1`,
   learner: false,
   entriesBehind: undefined,
-  lastHeardMs: undefined,
+  lastContactMs: undefined,
   stalled: false,
 }));
 

@@ -161,10 +161,10 @@ function rowOf(
   member: MemberStatus,
   { leaderHint, verification }: RemoteStatus,
 ): readonly string[] {
-  const { entriesBehind: behind, lastHeardMs } = member;
+  const { entriesBehind: behind, lastContactMs } = member;
   const isLeader = member.id === leaderHint?.id;
   const role = isLeader ? "leader" : member.learner ? "learner" : "voter";
-  const heard = lastHeardMs === undefined ? "never" : `${durationOf(lastHeardMs)} ago`;
+  const heard = lastContactMs === undefined ? "never" : `${durationOf(lastContactMs)} ago`;
   const details = [
     isQuarantined(member.id, verification) ? " in quarantine" : "",
     member.isLeaving === true ? ", leaving" : "",
@@ -215,7 +215,7 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
 /** Only a member itself knows how far its restore is. */
 async function remarksOnProgress(leader: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
   const heard = sorted(leader.members).filter(
-    ({ lastHeardMs = Infinity }) => lastHeardMs <= SILENT_MS,
+    ({ lastContactMs = Infinity }) => lastContactMs <= SILENT_MS,
   );
   const reports = await Promise.all(heard.map(askAt));
   return [
@@ -285,8 +285,8 @@ async function bestInformed(settings: ClientSettings): Promise<RemoteStatus | un
 /** Returns lines about the members that do not answer this leader. */
 async function remarksOnSilent(leader: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
   const silent = leader.members.filter(
-    ({ entriesBehind, stalled, lastHeardMs = Infinity }) =>
-      !stalled && entriesBehind !== undefined && lastHeardMs > SILENT_MS,
+    ({ entriesBehind, stalled, lastContactMs = Infinity }) =>
+      !stalled && entriesBehind !== undefined && lastContactMs > SILENT_MS,
   );
   const remarks = silent.map(async (member) => {
     const finding = findingFrom(await askAt(member), member, leader);

@@ -250,9 +250,9 @@ test("the status of a leader shows how far each member is and what a change wait
   const { waitsFor, peers } = a.raft.status();
   expect(waitsFor).toEqual({ type: "catch-up", members: ["d"] });
   expect(peers).toMatchObject([
-    { id: "b", entriesBehind: 0, lastHeardMs: 5 },
-    { id: "c", entriesBehind: 2, lastHeardMs: 5 },
-    { id: "d", entriesBehind: 3, lastHeardMs: undefined },
+    { id: "b", entriesBehind: 0, lastContactMs: 5 },
+    { id: "c", entriesBehind: 2, lastContactMs: 5 },
+    { id: "d", entriesBehind: 3, lastContactMs: undefined },
   ]);
 });
 

@@ -71,10 +71,10 @@ test(
 );
 
 const NOWHERE = "[::1]:1";
-const PRESENT = { entriesBehind: 0, lastHeardMs: 20 };
+const PRESENT = { entriesBehind: 0, lastContactMs: 20 };
 
 function member(id: string, known: Partial<MemberStatus> = {}): MemberStatus {
-  const unknown = { entriesBehind: undefined, lastHeardMs: undefined, stalled: false };
+  const unknown = { entriesBehind: undefined, lastContactMs: undefined, stalled: false };
   return { id, storageId: "6f2a91c0", address: `${id}:7000`, learner: false, ...unknown, ...known };
 }
 
@@ -148,7 +148,7 @@ async function answering(
 
 describe("the output of quorate members", () => {
   test("the list names a member that responds, but stores no entries", async () => {
-    const stalled = member("n3", { entriesBehind: 2, lastHeardMs: 20, stalled: true });
+    const stalled = member("n3", { entriesBehind: 2, lastContactMs: 20, stalled: true });
     const place = await answering({ members: [member("n1"), member("n2", PRESENT), stalled] });
 
     const { stdout } = await quorate("members", ...place);
@@ -170,9 +170,9 @@ describe("the output of quorate members", () => {
     const place = await answering({
       members: [
         member("n1"),
-        member("n2", { entriesBehind: 1, lastHeardMs: 2900 }),
-        member("n3", { address: NOWHERE, entriesBehind: 40, lastHeardMs: 65_000 }),
-        member("n4", { entriesBehind: 5, learner: true, lastHeardMs: 7 }),
+        member("n2", { entriesBehind: 1, lastContactMs: 2900 }),
+        member("n3", { address: NOWHERE, entriesBehind: 40, lastContactMs: 65_000 }),
+        member("n4", { entriesBehind: 5, learner: true, lastContactMs: 7 }),
       ],
       waitingFor: "n4 must first receive the log",
     });
@@ -197,7 +197,7 @@ In other cases, remove the cause and restart it.
     const { stdout } = await quorate("members", "--json", ...place);
     expect(JSON.parse(stdout)).toMatchObject({
       leader: { id: "n1" },
-      members: [{ id: "n1" }, { entriesBehind: 1 }, { lastHeardMs: 65_000 }, { learner: true }],
+      members: [{ id: "n1" }, { entriesBehind: 1 }, { lastContactMs: 65_000 }, { learner: true }],
       waitingFor: "n4 must first receive the log",
     });
   });
@@ -206,8 +206,8 @@ In other cases, remove the cause and restart it.
     const place = await answering({
       members: [
         member("n1", { isLeaving: false, zone: "a" }),
-        member("n2", { isLeaving: true, entriesBehind: 0, lastHeardMs: 7 }),
-        member("n3", { isLeaving: false, entriesBehind: 40, lastHeardMs: 65_000 }),
+        member("n2", { isLeaving: true, entriesBehind: 0, lastContactMs: 7 }),
+        member("n3", { isLeaving: false, entriesBehind: 40, lastContactMs: 65_000 }),
       ],
       failureTolerance: 0,
       waitingFor: "n3 is silent: start another instance",
