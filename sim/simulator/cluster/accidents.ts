@@ -42,7 +42,7 @@ export class Accidents {
       "bad-release": () => this.#badRelease(),
       "late-successors": () => this.#lateSuccessors(),
       "blue-green": () => this.#blueGreen(),
-      "sick-voters": () => this.#sickVoters(),
+      "unhealthy-voters": () => this.#unhealthyVoters(),
       shutdown: () => this.#shutdown(),
     };
     await stories[accident]();
@@ -101,31 +101,33 @@ export class Accidents {
   }
 
   /** A voter responds but cannot work, so a learner must get its vote. If all disks are full, the votes must stay. */
-  async #sickVoters(): Promise<void> {
+  async #unhealthyVoters(): Promise<void> {
     const [rng, platform, simulation] = [this.#rng, this.#platform, this.#simulation];
     await this.#untilReady(this.#launch(platform.model.voters + 1 - platform.instances.length));
     // The votes may still be spreading over the zones.
     await this.#pass(12);
-    const sickness = rng.pick(["full", "all full", "hanging disk", "large packets"] as const);
-    const sick = sickness === "all full" ? platform.instances : [rng.pick(await this.#voters())];
-    const cures = sick.map(({ slot, disk }) => {
-      this.#record(slot, `falls sick: ${sickness}`);
-      if (sickness === "large packets") return limitSize(simulation, slot, SMALL_BYTES).end;
-      if (sickness === "hanging disk")
-        disk.device.stalledUntilUs = simulation.scheduler.nowUs + 1e9;
+    const problem = rng.pick(["full", "all full", "hanging disk", "large packets"] as const);
+    const unhealthy =
+      problem === "all full" ? platform.instances : [rng.pick(await this.#voters())];
+    const cures = unhealthy.map(({ slot, disk }) => {
+      this.#record(slot, `becomes unhealthy: ${problem}`);
+      if (problem === "large packets") return limitSize(simulation, slot, SMALL_BYTES).end;
+      if (problem === "hanging disk") disk.device.stalledUntilUs = simulation.scheduler.nowUs + 1e9;
       else disk.device.level = "full";
       if (disk.device.level === "full") simulation.excuses.record("quota");
       return () => disk.heal();
     });
-    if (sickness === "all full") {
+    if (problem === "all full") {
       await this.#pass(5);
       const voters = await this.#voters();
       if (await this.#pass(30, () => voters.some((each) => this.#isLearner(each))))
         this.#fail("a vote moves from one full disk to another");
     } else {
-      if (!(await this.#pass(SWAPPED_WITHIN, () => sick.every((each) => this.#isLearner(each)))))
-        this.#fail(`a sick voter keeps its vote (${sickness}), although a learner is well`);
-      await this.#expectService(`next to a sick instance (${sickness})`);
+      if (
+        !(await this.#pass(SWAPPED_WITHIN, () => unhealthy.every((each) => this.#isLearner(each))))
+      )
+        this.#fail(`an unhealthy voter keeps its vote (${problem}), although a learner is healthy`);
+      await this.#expectService(`next to an unhealthy instance (${problem})`);
     }
     for (const cure of cures) cure?.();
   }

@@ -15,7 +15,7 @@ const CLOSED_WITHIN = 100;
 const BOOTSTRAP_EVERY = 40;
 const BOOTSTRAP_ATTEMPTS = 3;
 const HEALED_WITHIN = 100;
-/** A dead learner is dropped within this time, and a voter that was sick can vote again. */
+/** A dead learner is dropped within this time, and a voter that was unhealthy can vote again. */
 const FORGOTTEN_WITHIN = 130;
 const STEADY_FOR = 10;
 

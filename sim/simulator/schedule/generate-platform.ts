@@ -57,7 +57,7 @@ export function generateForPlatform(seed: number, options: GenerateOptions): Sch
 }
 
 function drawAccident(rng: Rng): Pick<PlatformModel, "accident" | "ephemeralDisk"> {
-  const common = ["bad-release", "late-successors", "sick-voters"] as const;
+  const common = ["bad-release", "late-successors", "unhealthy-voters"] as const;
   const accident = rng.pick([...common, ...common, "blue-green", "shutdown"] as const);
   return { accident, ephemeralDisk: accident !== "shutdown" && rng.chance(500_000) };
 }

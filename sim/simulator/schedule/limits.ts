@@ -262,6 +262,6 @@ export function withQuotas(schedule: Schedule): Schedule {
 
 /** Returns whether the storages of a run measure their disks. */
 export function measuresDisks({ faults, drills = [], platform }: Schedule): boolean {
-  if (platform?.accident === "sick-voters") return true;
+  if (platform?.accident === "unhealthy-voters") return true;
   return drills.includes("full-disk") || faults.some(({ action }) => action.type === "quota");
 }

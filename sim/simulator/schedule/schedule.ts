@@ -61,7 +61,7 @@ export interface Schedule {
   readonly rollBackAtMs?: number | undefined;
   /** Members that start from this time on have the deployed migrations, in spite of a rollback. */
   readonly repairAtMs?: number;
-  /** Whether the deployment reaches only one member, while the others stay well. */
+  /** Whether the deployment reaches only one member, while the others stay healthy. */
   readonly isCanary?: boolean;
   /** Whether transports report a crashed peer as gone, as after the end of a process. Otherwise it is only silent, like a dead host. */
   readonly reportsCrashes?: boolean | undefined;
@@ -174,7 +174,7 @@ export type Profile = (typeof PROFILES)[number];
 
 /** See `cluster/accidents.ts`. */
 export type Accident =
-  "bad-release" | "late-successors" | "blue-green" | "sick-voters" | "shutdown";
+  "bad-release" | "late-successors" | "blue-green" | "unhealthy-voters" | "shutdown";
 
 export interface PlatformModel {
   /** The accident that follows when the cluster has healed from the faults. */

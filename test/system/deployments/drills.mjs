@@ -48,11 +48,11 @@ async function redeploy(count, options) {
   return fresh;
 }
 
-/** Makes a voter sick, and returns when a learner has its vote and the cluster accepts data. */
-function swapSick(voter, harm, cure) {
+/** Makes a voter unhealthy, and returns when a learner has its vote and the cluster accepts data. */
+function swapUnhealthy(voter, harm, cure) {
   return disturb(async () => {
     await harm();
-    const swapped = await until("the sick voter is a learner", async () => {
+    const swapped = await until("the unhealthy voter is a learner", async () => {
       await platform.db.put("large", "x".repeat(10_000));
       return (await learners()).includes(voter);
     });
@@ -262,7 +262,7 @@ const DRILLS = {
     return result;
   },
 
-  async "sick voter: its disk is full"() {
+  async "unhealthy voter: its disk is full"() {
     const data = join(platform.folder, "small");
     shell(`mkdir ${data}; mount -t tmpfs -o size=1g none ${data}`);
     const [replaced] = await redeploy(3);
@@ -281,19 +281,19 @@ const DRILLS = {
         ),
       );
     };
-    const result = await swapSick(voter, fill, `rm ${data}/other`);
+    const result = await swapUnhealthy(voter, fill, `rm ${data}/other`);
     await stop([voter]);
     shell(`umount --lazy ${data}`);
     return result;
   },
 
-  async "sick voter: it loses large packets"() {
+  async "unhealthy voter: it loses large packets"() {
     await redeploy(5);
     const voter = await follower();
     const link = `ip link set ${voter.name} mtu`;
     // Otherwise the kernel passes large segments between the namespaces without looking at the MTU.
     for (const { name } of running) shell(`ip -n ${name} link set eth0 gso_max_segs 1`);
-    return await swapSick(voter, () => shell(`${link} 1000`), `${link} 1500`);
+    return await swapUnhealthy(voter, () => shell(`${link} 1000`), `${link} 1500`);
   },
 
   "two voters are lost, and a new cluster begins with a backup of the survivors"() {

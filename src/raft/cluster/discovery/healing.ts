@@ -50,8 +50,8 @@ export class Healing {
   /** The time since which each member has kept up. */
   #currentSince: ReadonlyMap<NodeId, number> = new Map();
   /** The time since which each member has been behind, full or broken. */
-  #sickSince: ReadonlyMap<NodeId, number> = new Map();
-  /** The members that have failed as voters, and when each was last sick. */
+  #unhealthySince: ReadonlyMap<NodeId, number> = new Map();
+  /** The members that have failed as voters, and when each was last unhealthy. */
   readonly #failedAt = new Map<NodeId, number>();
 
   constructor(settings: PartSettings, node: Host, parts: HealingParts, leadership: Leadership) {
@@ -99,7 +99,7 @@ export class Healing {
     });
   }
 
-  /** Records which members keep up and which are sick, and forgets the strangers that have stopped reporting. */
+  /** Records which members keep up and which are unhealthy, and forgets the strangers that have stopped reporting. */
   #observe(now: number): void {
     const { state } = this.#node.raft;
     const { electionTimeoutMs, id: self } = this.#settings.raft;
@@ -111,16 +111,18 @@ export class Healing {
     const ids = [self, ...current.map(({ id }) => id)];
     this.#currentSince = new Map(ids.map((id) => [id, this.#currentSince.get(id) ?? now]));
     const listed = membersOf(configurationOf(state));
-    const sick = listed.filter(
+    const unhealthy = listed.filter(
       ({ id }) => !ids.includes(id) || ["full", "broken"].includes(this.#healthOf(id)),
     );
-    this.#sickSince = new Map(sick.map(({ id }) => [id, this.#sickSince.get(id) ?? now]));
-    for (const [id, since] of this.#sickSince) {
+    this.#unhealthySince = new Map(
+      unhealthy.map(({ id }) => [id, this.#unhealthySince.get(id) ?? now]),
+    );
+    for (const [id, since] of this.#unhealthySince) {
       const hasFailed =
         now - since >= DEAD_AFTER * electionTimeoutMs && isVoter(configurationOf(state), id);
       if (hasFailed || this.#failedAt.has(id)) this.#failedAt.set(id, now);
     }
-    // Removed members are forgotten, too. A sick voter is only demoted, so a removed one was behind because it was down.
+    // Removed members are forgotten, too. An unhealthy voter is only demoted, so a removed one was behind because it was down.
     for (const [id, at] of this.#failedAt)
       if (now - at >= FORGOTTEN_AFTER * electionTimeoutMs || !has(listed, id))
         this.#failedAt.delete(id);
@@ -201,8 +203,8 @@ export class Healing {
       current: currentSince === undefined ? undefined : since(currentSince),
       hasLog: isListed && (isSelf || (peer?.matchIndex ?? 0) >= this.#neededIndex),
       health: isListed ? this.#healthOf(id) : "ok",
-      sickFor: since(this.#sickSince.get(id) ?? now),
-      wasSick: this.#failedAt.has(id),
+      unhealthyFor: since(this.#unhealthySince.get(id) ?? now),
+      wasUnhealthy: this.#failedAt.has(id),
       hasCode: needed.some((each) => each.id === id),
       isHeld: held.some((each) => each.id === id),
     };

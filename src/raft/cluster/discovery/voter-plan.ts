@@ -19,7 +19,7 @@ import type { LeavingAdvice } from "../../interfaces/transport.ts";
 /** An instance that has been silent for this long gets no new task, and a change that gives it a vote is cancelled. */
 export const ABSENT_AFTER = 4;
 
-/** A voter that has been silent or sick for this long is replaced. A restart or a pause is usually shorter. */
+/** A voter that has been silent or unhealthy for this long is replaced. A restart or a pause is usually shorter. */
 export const DEAD_AFTER = 20;
 
 /** A learner that has been silent for this long is dropped. */
@@ -64,9 +64,9 @@ export interface Instance extends Member {
   readonly hasLog: boolean;
   readonly health: (typeof HEALTH)[number];
   /** For how long it has been behind, full or broken, or 0. */
-  readonly sickFor: number;
-  /** Whether it has recently been a sick voter. */
-  readonly wasSick: boolean;
+  readonly unhealthyFor: number;
+  /** Whether it has recently been an unhealthy voter. */
+  readonly wasUnhealthy: boolean;
   /** Whether it has the code that a leader needs. One such instance should have a vote. */
   readonly hasCode: boolean;
   /** Whether its code is refused, so that it will probably be rolled back. */
@@ -122,7 +122,7 @@ export function adviceFor(view: View, id: NodeId): LeavingAdvice {
   if (change !== undefined || self?.role === "learner") return "wait";
   if (self?.role !== "voter") return "stop";
   const isInSight: Test = (each) =>
-    maySucceed(view, each) && !namesakeOf(view, each) && !(each.wasSick && isBehind(each));
+    maySucceed(view, each) && !namesakeOf(view, each) && !(each.wasUnhealthy && isBehind(each));
   if (instances.some(isInSight)) return "wait";
   const voters = withRole(view, "voter");
   const working = voters.filter((each) => each.silence < ABSENT_AFTER && each.hasLog);
@@ -215,10 +215,10 @@ function updateAddresses({ moved }: View): PlanStep | undefined {
   return { type: "change", change: { add: [], remove: [] }, why: `${namesOf(moved)} moved` };
 }
 
-/** Demotes the voters that are not needed, as after a bootstrap. Waits until each voter has caught up or counts as sick. */
+/** Demotes the voters that are not needed, as after a bootstrap. Waits until each voter has caught up or counts as unhealthy. */
 function demoteSurplus(view: View): PlanStep | undefined {
   const voters = withRole(view, "voter");
-  const areKnown = voters.every((each) => isHere(each) && (!isBehind(each) || isSick(each)));
+  const areKnown = voters.every((each) => isHere(each) && (!isBehind(each) || isUnhealthy(each)));
   if (voters.length <= view.voters || !areKnown) return undefined;
   const others = voters.filter(({ id }) => id !== view.leader);
   const leader = voters.filter(({ id }) => id === view.leader);
@@ -240,10 +240,10 @@ function improveVoters(view: View): PlanStep | undefined {
     hasCode && !voters.some((each) => each.hasCode && isStaying(each));
   const isReady: Test = (each) => hasKeptUp(each, isNeeded(each) ? 0 : STEADY_AFTER);
   const learners = withRole(view, "learner").filter(
-    (each) => isHere(each) && isReady(each) && hasRoom(each) && !each.wasSick,
+    (each) => isHere(each) && isReady(each) && hasRoom(each) && !each.wasUnhealthy,
   );
   const reasonFor = (voter: Instance, learner: Instance): string | undefined => {
-    if (isSick(voter)) return describe([voter]);
+    if (isUnhealthy(voter)) return describe([voter]);
     const others = voters.filter((each) => each !== voter);
     if (learner.isHeld || !others.every(isWorking)) return undefined;
     if (isNeeded(learner)) return "no voter has the code that the leader needs";
@@ -258,14 +258,16 @@ function improveVoters(view: View): PlanStep | undefined {
       : undefined;
   };
   const worstFirst = (a: Instance, b: Instance): number =>
-    b.sickFor - a.sickFor || countIn(voters, b) - countIn(voters, a) || a.uptime - b.uptime;
+    b.unhealthyFor - a.unhealthyFor ||
+    countIn(voters, b) - countIn(voters, a) ||
+    a.uptime - b.uptime;
   for (const voter of voters.toSorted(worstFirst)) {
     const others = voters.filter((each) => each !== voter);
     for (const learner of bestFirst(learners, others)) {
       const isRisky = [isUnproven, isYounger].some(
         (isNew) =>
           isNew(learner) &&
-          !(isSick(voter) && isNew(voter)) &&
+          !(isUnhealthy(voter) && isNew(voter)) &&
           isMajority(view, [...others, learner], isNew),
       );
       const why = reasonFor(voter, learner);
@@ -278,7 +280,7 @@ function improveVoters(view: View): PlanStep | undefined {
 
 function waitFor(view: View): PlanStep {
   const voters = withRole(view, "voter");
-  const missing = voters.filter((each) => !isStaying(each) || isSick(each));
+  const missing = voters.filter((each) => !isStaying(each) || isUnhealthy(each));
   if (missing.length === 0 && voters.length >= view.voters) return { type: "wait", why: undefined };
   const problem = missing.length > 0 ? describe(missing) : `${view.voters} voters are needed`;
   const learners = withRole(view, "learner").filter(isStaying);
@@ -320,7 +322,7 @@ function goingVoters(view: View): readonly Instance[] {
 /** Whether the voters that stay and store entries are a majority. */
 function keepsMajority(view: View): boolean {
   const voters = withRole(view, "voter");
-  const staying = voters.filter((each) => isStaying(each) && (each.hasLog || !isSick(each)));
+  const staying = voters.filter((each) => isStaying(each) && (each.hasLog || !isUnhealthy(each)));
   return staying.length >= majority(voters.length);
 }
 
@@ -336,7 +338,7 @@ type Test = (each: Instance) => boolean;
 
 /**
  * Chooses the missing voters next to `voters`, so that the instances that pass `isNew` get no majority. Among the remaining candidates,
- * it chooses a held or sick one only if there are no others.
+ * it chooses a held or unhealthy one only if there are no others.
  */
 function fillUp(
   view: View,
@@ -348,7 +350,7 @@ function fillUp(
   const allowed = candidates.filter(
     (each) => !isNew(each) || !isMajority(view, [...voters, each], isNew),
   );
-  const fit = allowed.filter((each) => !each.isHeld && !(isBehind(each) && isSick(each)));
+  const fit = allowed.filter((each) => !each.isHeld && !(isBehind(each) && isUnhealthy(each)));
   const ranked = bestFirst(fit.length > 0 ? fit : allowed, voters);
   const best = ranked.find(isReady);
   if (voters.length >= view.voters || best === undefined) return [];
@@ -369,7 +371,7 @@ function byHealth(a: Instance, b: Instance): number {
 
 /** Returns a test for the instances that may have a later version than the oldest ones. `margin` is for those that are not proven. */
 function youngerIn(view: View, margin = SAME_AGE_WITHIN): Test {
-  const age = ageOfMajority(view, (voter) => !isSick(voter));
+  const age = ageOfMajority(view, (voter) => !isUnhealthy(voter));
   return ({ uptime }) =>
     uptime < Math.min(TRUSTED_AFTER, age - (uptime < PROVEN_AFTER ? margin : SAME_RELEASE_WITHIN));
 }
@@ -392,7 +394,7 @@ function ageOfMajority(view: View, test: Test): number {
     (each) =>
       isStaying(each) &&
       hasRoom(each) &&
-      !isSick(each) &&
+      !isUnhealthy(each) &&
       (isHere(each) || !hasKeptUp(each, STEADY_AFTER)),
   );
   const ages = [...voters, ...learners].map(({ uptime }) => uptime).toSorted((a, b) => b - a);
@@ -414,7 +416,7 @@ function isStaying({ isLeaving, silence }: Instance): boolean {
 
 /** Whether an instance stays, and has said so to this leader. */
 const isHere: Test = (each) => isStaying(each) && each.zone !== undefined;
-const isSick: Test = ({ sickFor }) => sickFor >= DEAD_AFTER;
+const isUnhealthy: Test = ({ unhealthyFor }) => unhealthyFor >= DEAD_AFTER;
 const isBroken: Test = ({ health }) => health === "broken";
 const isBehind: Test = ({ current }) => current === undefined;
 const isWorking: Test = (each) => isHere(each) && !isBehind(each);

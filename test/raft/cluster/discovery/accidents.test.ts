@@ -1,4 +1,4 @@
-/** Bad releases, late successors and sick voters in a cluster with `discover`, with real nodes in virtual time. */
+/** Bad releases, late successors and unhealthy voters in a cluster with `discover`, with real nodes in virtual time. */
 // @module-tag slow
 
 import { afterEach, describe, expect, test } from "vitest";
@@ -79,7 +79,7 @@ describe("rule 135: the majority stays with the oldest instances", () => {
   });
 });
 
-test("a voter that was replaced during a slow restart does not count as sick afterwards", async () => {
+test("a voter that was replaced during a slow restart does not count as unhealthy afterwards", async () => {
   await bootstrapped("abc", "zxy", using());
   kill("a");
   await pass(13);
@@ -212,7 +212,7 @@ async function withDisks(): Promise<Disks> {
   return disks;
 }
 
-describe("rule 137: sick voters", () => {
+describe("rule 137: unhealthy voters", () => {
   test.each(["a", "b"])(
     "the voter %s becomes a learner if its disk is full, and stays ready",
     async (id) => {
@@ -232,7 +232,7 @@ describe("rule 137: sick voters", () => {
     expect(await learners()).toBe("b");
   });
 
-  test("a vote does not return at once to an instance that was sick", async () => {
+  test("a vote does not return at once to an instance that was unhealthy", async () => {
     const disks = await withDisks();
     disks.set(FULL, "b");
     await pass(12);

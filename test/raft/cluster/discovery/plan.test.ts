@@ -24,8 +24,8 @@ const anyInstance = fc.record({
   leavingFor: fc.constant(0),
   isEphemeral: fc.constant(false),
   health: fc.constantFrom("ok", "ok", "ok", "ok", "low", "full", "broken"),
-  sickFor: fc.constantFrom(0, DEAD_AFTER),
-  wasSick: mostly.map((wasWell) => !wasWell),
+  unhealthyFor: fc.constantFrom(0, DEAD_AFTER),
+  wasUnhealthy: mostly.map((wasHealthy) => !wasHealthy),
   hasCode: mostly,
   isHeld: mostly.map((passes) => !passes),
 });
@@ -36,7 +36,8 @@ const anyView = fc
     const leader = { ...first, role: "voter", zone: "x", silence: 0 } as const;
     const instances = [leader, ...others].map((each, at) => ({
       ...each,
-      sickFor: each.current === undefined || /full|broken/.test(each.health) ? each.sickFor : 0,
+      unhealthyFor:
+        each.current === undefined || /full|broken/.test(each.health) ? each.unhealthyFor : 0,
       hasLog: each.current !== undefined,
       id: `n${at}/1`,
       address: `n${at}:1`,
@@ -98,7 +99,7 @@ const ready = (each: Instance): Instance => ({
   ...each,
   current: 100,
   hasLog: true,
-  sickFor: /full|broken/.test(each.health) ? DEAD_AFTER : 0,
+  unhealthyFor: /full|broken/.test(each.health) ? DEAD_AFTER : 0,
   zone: each.zone ?? "x",
   silence: each.silence && 1000,
 });
@@ -120,12 +121,12 @@ const [MINUTE, HOUR] = [120, 7200];
 
 /** Returns a view in which the first three instances vote. */
 function viewWith(...given: readonly Partial<Instance>[]): View {
-  const well = {
+  const healthy = {
     health: "ok",
     current: 100,
     silence: 0,
-    sickFor: 0,
-    wasSick: false,
+    unhealthyFor: 0,
+    wasUnhealthy: false,
     isHeld: false,
   } as const;
   const usual = { zone: "x", uptime: 24 * HOUR, hasCode: true, hasLog: true, isEphemeral: false };
@@ -135,7 +136,7 @@ function viewWith(...given: readonly Partial<Instance>[]): View {
       address: `n${at}:1`,
       role: at < 3 ? "voter" : "learner",
     } as const;
-    return { ...place, ...well, ...usual, isLeaving: false, leavingFor: 0, ...each };
+    return { ...place, ...healthy, ...usual, isLeaving: false, leavingFor: 0, ...each };
   });
   return { leader: "0/1", voters: 3, instances, moved: [], change: undefined };
 }
@@ -192,7 +193,7 @@ test("an old instance that returns takes the majority from a later release", () 
 });
 
 test("a voter waits without a limit for a successor that is still copying the log", () => {
-  const copying = { current: undefined, hasLog: false, sickFor: HOUR };
+  const copying = { current: undefined, hasLog: false, unhealthyFor: HOUR };
   const view = viewWith({}, {}, { isLeaving: true, leavingFor: HOUR }, copying);
   expect([planOf(view).type, adviceFor(view, "2/1")]).toEqual(["wait", "wait"]);
 });
@@ -203,23 +204,23 @@ test("young successors are better than a single voter", () => {
   expect(votersAmong(young, leaving, leaving, young, young, behind, behind)).toBe("034");
 });
 
-test("a leaving voter waits for an old learner that is behind, unless that is sick", () => {
+test("a leaving voter waits for an old learner that is behind, unless that is unhealthy", () => {
   const others = [{}, { isLeaving: true }, ...inNewZones(MINUTE)];
   expect(votersAmong(...others, { current: undefined })).toBe("012");
-  expect(votersAmong(...others, { current: undefined, sickFor: DEAD_AFTER })).toBe("023");
+  expect(votersAmong(...others, { current: undefined, unhealthyFor: DEAD_AFTER })).toBe("023");
 });
 
 test.each(["full", "broken"] as const)(
   "a %s voter is not swapped if unproven instances would get the majority",
   (health) => {
-    const old = [{}, { health, sickFor: DEAD_AFTER }];
+    const old = [{}, { health, unhealthyFor: DEAD_AFTER }];
     expect(votersAmong(...old, ...inNewZones(MINUTE))).toBe("012");
     expect(votersAmong(...old, ...inNewZones(HOUR))).toBe("023");
   },
 );
 
 test("a learner that stores all entries, but applies them late, replaces a voter in the end", () => {
-  const slow = { current: undefined, sickFor: DEAD_AFTER };
+  const slow = { current: undefined, unhealthyFor: DEAD_AFTER };
   expect(votersAmong({}, {}, { silence: DEAD_AFTER }, slow)).toBe("012");
   expect(votersAmong({}, {}, { silence: 2 * DEAD_AFTER }, slow)).toBe("013");
   expect(votersAmong({}, {}, { isLeaving: true, leavingFor: DEAD_AFTER }, slow)).toBe("013");
