@@ -85,7 +85,7 @@ export class Announcements implements Part {
     const { now, options } = this.#state;
     if (extension.announcer === undefined) return undefined;
     const configuration = configurationOf(this.#state);
-    // Measures silence only up to the previous call. Otherwise all members would seem silent after a pause of this process.
+    // Measures silence only up to the previous call. Otherwise all members would seem unreachable after a pause of this process.
     const listedAt = this.#listedAt;
     this.#listedAt = now;
     const all = membersOf(configuration).map(({ id }): LedMember => {
@@ -99,7 +99,7 @@ export class Announcements implements Part {
         name: nameOf(id),
         announcement: isSelf ? extension.announcer?.announcement : peer && this.#texts.get(peer),
         silentMs,
-        isSilent: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
+        isUnreachable: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
         formatVersion: (isSelf ? this.#settings : this.#node.members.introductionOf(id))
           ?.formatVersion,
         canLead: isEligible && isVoter(configuration, id),

@@ -62,9 +62,9 @@ interface Report extends Pick<Notice, "handedOverAt"> {
 
 type Reporter = LedMember & Report;
 
-/** Time in milliseconds after which a notice is sent again, and after which a member counts as silent. */
+/** Time in milliseconds after which a notice is sent again, and after which a member counts as unreachable. */
 const REPEAT_MS = 100;
-const SILENT_MS = 1000;
+const UNREACHABLE_AFTER_MS = 1000;
 
 /** Maximum time in milliseconds for which the leader waits for the exceptions of a member that responds. */
 const ANSWER_MS = 10_000;
@@ -319,7 +319,7 @@ export class Coordinator implements Supervised, Announcer {
     for (const member of all) this.#recordHandOver(member);
     // Until this leader accepts commands, the former leader may still have to answer its callers. A snapshot would delay that.
     if (this.holdsCommands(term)) return undefined;
-    const others = all.filter((each) => each.id !== id && !each.isSilent);
+    const others = all.filter((each) => each.id !== id && !each.isUnreachable);
     const waiting = others.filter(({ activity }) => activity === "waiting");
     if (waiting.some((each) => each.id === this.#notice.turn)) return this.#notice.turn;
     const mayHold = ({ activity, notice }: Reporter) => activity === "holding" || !notice;
@@ -392,7 +392,7 @@ export class Coordinator implements Supervised, Announcer {
     );
     if (common !== undefined) return confirm(common);
     const isAwaited = (each: Reporter): boolean =>
-      !answered.includes(each) && each.silentMs < SILENT_MS;
+      !answered.includes(each) && each.silentMs < UNREACHABLE_AFTER_MS;
     if (time < this.#asked.time + ANSWER_MS && all.some(isAwaited)) return undefined;
     const intact = answered.filter((each) => each.exceptions?.[0] === 0 && each.canLead);
     if (intact.length > 0) return void members.handOver(intact);
@@ -445,12 +445,14 @@ export class Coordinator implements Supervised, Announcer {
 function nextVersionOf(all: readonly Reporter[], version: number): Notice["next"] {
   if (!all.some(({ formatVersion = 0 }) => formatVersion >= version)) return undefined;
   const reasons = all.flatMap(({ name, silentMs, formatVersion, failedUpgrade }) => {
-    if (formatVersion === undefined || silentMs > SILENT_MS)
+    if (formatVersion === undefined || silentMs > UNREACHABLE_AFTER_MS)
       return `${name} (no response: start or remove it)`;
     if (formatVersion < version) return `${name} (older code, or maxVersion)`;
     return failedUpgrade === undefined ? [] : `${name} (upgrade has thrown ${failedUpgrade})`;
   });
-  const isStuck = all.some((each) => each.silentMs > SILENT_MS || each.failedUpgrade !== undefined);
+  const isStuck = all.some(
+    (each) => each.silentMs > UNREACHABLE_AFTER_MS || each.failedUpgrade !== undefined,
+  );
   return reasons.length === 0 ? undefined : [version, reasons.join(", "), isStuck];
 }
 

@@ -141,7 +141,7 @@ export interface LedMember {
   /** The last announcement of the member, or `undefined` if none has arrived in this term. */
   readonly announcement: string | undefined;
   /** Whether it has not responded for four election timeouts. */
-  readonly isSilent: boolean;
+  readonly isUnreachable: boolean;
   /** Time in milliseconds for which it has not responded to this leader. */
   readonly silentMs: number;
   /** The format version of the member, or `undefined` until it has introduced itself. */

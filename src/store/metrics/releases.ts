@@ -14,7 +14,7 @@ export async function readReleaseMetrics(member: Pick<RaftNode, "read">): Promis
     "Instances of a release, by their state.",
   );
   for (const release of (await ask({ type: "releases" })).releases)
-    for (const state of ["starting", "held", "ready", "silent"]) {
+    for (const state of ["starting", "held", "ready", "unreachable"]) {
       const labels = { release: release.id, active: String(release.isActive), state };
       instances.set(labels, release.instances.filter((each) => each.state === state).length);
     }

@@ -62,7 +62,7 @@ export interface ReleaseRecord {
   readonly schemas?: readonly SchemaSummary[] | undefined;
   /** Oldest first. */
   readonly begun: readonly BegunMigration[];
-  /** The last release whose instances fell silent while it was active, and the cluster time of that end and of the one before. */
+  /** The last release whose instances became unreachable while it was active, and the cluster time of that end and of the one before. */
   readonly lost?:
     { readonly id: string; readonly time: number; readonly before?: number } | undefined;
 }
@@ -96,7 +96,7 @@ const step = {
 export const releaseCommands = {
   /**
    * Activates a release, with its indexes and its new migrations. Has no effect unless the release `after` is active, or if the
-   * release lacks a migration that has begun. `isLost` says that the instances of `after` have fallen silent.
+   * release lacks a migration that has begun. `isLost` says that the instances of `after` have become unreachable.
    */
   "begin-release": command({
     fields: {
@@ -163,7 +163,7 @@ export interface ReleaseInfo {
   readonly instances: readonly {
     readonly id: string;
     /** A `"held"` instance does not say ready, because of its `findings`. */
-    readonly state: "starting" | "held" | "ready" | "silent";
+    readonly state: "starting" | "held" | "ready" | "unreachable";
     readonly findings: readonly string[];
   }[];
 }

@@ -25,7 +25,7 @@ import { readLog } from "./log.ts";
 /** The member whose state is in a backup, and the members that may have a later one. */
 export interface RescueSource {
   readonly member: string;
-  readonly silent: readonly string[];
+  readonly unreachable: readonly string[];
   /** The members that have refused, for example because they are in quarantine, and the entries and records that were unreadable, each with its reason. */
   readonly refused: readonly string[];
 }
@@ -100,10 +100,10 @@ export async function rescueStopped<Member extends StoppedMember, Value>(
     const { flushed, refused } = await openState(newest, copies);
     if (flushed?.machine.durable) opened.unshift(flushed.machine.durable);
     const captured = await backupOfStorage(best.storage, best.state, best.stateMachine, flushed);
-    const silent = lost === "all" ? [] : lost;
+    const unreachable = lost === "all" ? [] : lost;
     return await save({
       ...captured,
-      source: { member: best.name, silent, refused },
+      source: { member: best.name, unreachable, refused },
     });
   } finally {
     for (const each of opened) await each.close();
@@ -127,14 +127,14 @@ export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>):
     const { id, client, members, lastIndex, partial } = best;
     left = left.filter((each) => each.id !== id);
     try {
-      // A voter counts as silent unless its data has answered: an empty instance with its name has another disk. For a learner, any answer
+      // A voter counts as unreachable unless its data has answered: an empty instance with its name has another disk. For a learner, any answer
       // counts, because a leader keeps adding empty instances as learners until it notices that it has lost its majority.
-      const silent = members
+      const unreachable = members
         .filter((each) => !has(each.learner ? answers : survivors, each.id))
         .map((each) => each.id);
       const captured = partial ?? (await client.backup(id, { withoutLeader: true }));
       const { index } = captured;
-      if (index >= lastIndex) return { ...captured, source: { member: id, silent, refused } };
+      if (index >= lastIndex) return { ...captured, source: { member: id, unreachable, refused } };
       refused.push(
         `the entries ${index + 1} to ${lastIndex} of ${id}: it cannot read them from its disk`,
       );

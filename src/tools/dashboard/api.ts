@@ -29,8 +29,8 @@ export interface Answers {
   readonly schedules: Page<Schedule>;
   readonly tables: TableList;
   readonly sizes: readonly Size[];
-  /** The sums of all members, except for the `silent` ones. */
-  readonly calls: { readonly calls: readonly Calls[]; readonly silent: readonly string[] };
+  /** The sums of all members, except for the `unreachable` ones. */
+  readonly calls: { readonly calls: readonly Calls[]; readonly unreachable: readonly string[] };
   readonly indexes: { readonly indexes: readonly Index[] };
   readonly releases: {
     readonly releases: readonly Release[];
@@ -233,7 +233,7 @@ export interface Release {
   readonly modules: readonly { readonly name: string; readonly version: string }[];
   readonly instances: readonly {
     readonly id: string;
-    readonly state: "starting" | "held" | "ready" | "silent";
+    readonly state: "starting" | "held" | "ready" | "unreachable";
   }[];
 }
 

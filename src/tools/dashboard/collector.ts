@@ -59,7 +59,7 @@ export class Collector {
   }
 
   /**
-   * Returns the latest state. The first call waits until each member has answered or counts as silent. Returns `undefined` if the collector
+   * Returns the latest state. The first call waits until each member has answered or counts as unreachable. Returns `undefined` if the collector
    * is closed before it has a state.
    */
   async state(): Promise<DashboardState | undefined> {
@@ -120,7 +120,7 @@ export class Collector {
   }
 
   /**
-   * Adds probes for new members, and closes the probes of removed members that are not endpoints. A silent member is also asked through an
+   * Adds probes for new members, and closes the probes of removed members that are not endpoints. An unreachable member is also asked through an
    * endpoint until it answers at its own address. Behind a load balancer, it may never answer there.
    */
   #updateProbes(): void {

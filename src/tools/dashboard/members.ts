@@ -128,7 +128,7 @@ function memberFrom(
     id,
     address,
     kind,
-    state: isAnswering && status !== undefined ? status.role : "silent",
+    state: isAnswering && status !== undefined ? status.role : "unreachable",
     term: status?.currentTerm ?? 0,
     leader: isAnswering ? status?.leaderHint?.id : undefined,
     log: status && {
@@ -138,7 +138,7 @@ function memberFrom(
       snapshot: status.snapshotIndex,
     },
     disk: status?.disk,
-    // Hide the lag of a member that is silent or restoring. On an idle cluster, it would be 0, and the member would look up to date.
+    // Hide the lag of a member that is unreachable or restoring. On an idle cluster, it would be 0, and the member would look up to date.
     behind: isAnswering && status?.progress === undefined ? behind : undefined,
     problem: isHeld
       ? undefined
@@ -151,8 +151,8 @@ function memberFrom(
 
 // Asks one member for its status, again and again.
 
-/** Maximum time without an answer until a member counts as silent. */
-export const SILENT_AFTER_MS = 2000;
+/** Maximum time without an answer until a member counts as unreachable. */
+export const UNREACHABLE_AFTER_MS = 2000;
 
 /** The endpoint that passes the questions on to the member `id`. */
 interface Relay {
@@ -173,7 +173,7 @@ export class Probe {
   #isAsking = false;
 
   constructor(address: string, link: ClientLink, clock: Clock, relay?: Relay) {
-    const options = { link, clock, timeoutMs: SILENT_AFTER_MS };
+    const options = { link, clock, timeoutMs: UNREACHABLE_AFTER_MS };
     this.#client = MemberClient.connect(relay?.endpoint ?? address, options);
     this.relay = relay;
     this.address = address;
@@ -183,12 +183,12 @@ export class Probe {
 
   /** Whether the member has answered recently. */
   get isAnswering(): boolean {
-    return this.#clock.now() - this.#answeredAt < SILENT_AFTER_MS;
+    return this.#clock.now() - this.#answeredAt < UNREACHABLE_AFTER_MS;
   }
 
   /** Whether it is too early to say that the member does not answer. */
   get isNew(): boolean {
-    return this.status === undefined && this.#clock.now() - this.#startedAt < SILENT_AFTER_MS;
+    return this.status === undefined && this.#clock.now() - this.#startedAt < UNREACHABLE_AFTER_MS;
   }
 
   /** The reason why the member does not answer. */

@@ -3,7 +3,7 @@
  * this file must not import anything.
  */
 
-type MemberState = "leader" | "follower" | "pre-candidate" | "candidate" | "silent";
+type MemberState = "leader" | "follower" | "pre-candidate" | "candidate" | "unreachable";
 
 /** A period in which a member had the same state and term. */
 export interface Span {

@@ -101,9 +101,9 @@ function changesOf(old: Member | undefined, member: Member): readonly Change[] {
     if (old.control !== "running")
       changes.push({ type: "neutral", text: `${id} ${REMEDIES[old.control]}` });
   }
-  if (state === "silent" && old.state !== "silent")
+  if (state === "unreachable" && old.state !== "unreachable")
     changes.push({ type: "bad", text: `${id} does not answer` });
-  if (state !== "silent" && old.state === "silent")
+  if (state !== "unreachable" && old.state === "unreachable")
     changes.push({ type: "good", text: `${id} answers again` });
   return changes;
 }

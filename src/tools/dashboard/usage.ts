@@ -8,7 +8,7 @@ import { nameRule } from "../../store/protocol/indexes.ts";
 import { QUEUES_PER_QUERY, type AnswerTo, type SizeInfo } from "../../store/protocol/queries.ts";
 import type { Answers } from "./api.ts";
 import { borrowed } from "./collector.ts";
-import { SILENT_AFTER_MS } from "./members.ts";
+import { UNREACHABLE_AFTER_MS } from "./members.ts";
 import { CALL } from "./reading.ts";
 import { listTables } from "./tables.ts";
 
@@ -49,7 +49,7 @@ export async function listCalls(client: Client): Promise<Answers["calls"]> {
   }
   return {
     calls: [...sums.values()],
-    silent: members.flatMap(({ id }, at) => (answers[at] ? [] : id)),
+    unreachable: members.flatMap(({ id }, at) => (answers[at] ? [] : id)),
   };
 }
 
@@ -58,7 +58,7 @@ async function countsOf(client: Client, id: string, address: string) {
   const { clock, endpoints, link } = partsOf(client).calls.settings;
   const ways = endpoints.includes(address) ? [address] : [address, ...endpoints.slice(0, 2)];
   const asked = ways.map((way) =>
-    MemberClient.connect(way, { link: borrowed(link), clock, timeoutMs: SILENT_AFTER_MS }),
+    MemberClient.connect(way, { link: borrowed(link), clock, timeoutMs: UNREACHABLE_AFTER_MS }),
   );
   const query = { type: "call-counts" } as const;
   const answer = await Promise.any(asked.map((each) => each.readLocal(id, query))).catch(

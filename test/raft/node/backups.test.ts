@@ -156,10 +156,10 @@ test("rule 134: a backup without a leader has the most recent state of the membe
   const first = await clock.settle(rescueRunning(clients));
   const second = await clock.settle(rescueRunning(clients));
 
-  expect(first.source).toEqual({ member: leader.id, silent: [lost], refused: [] });
+  expect(first.source).toEqual({ member: leader.id, unreachable: [lost], refused: [] });
   expect(await clock.settle(commandsIn(first))).toHaveLength(2);
   const refused = [`${leader.id}: this member already has a backup in progress`];
-  expect(second.source).toEqual({ member: behind, silent: [lost], refused });
+  expect(second.source).toEqual({ member: behind, unreachable: [lost], refused });
   expect(await clock.settle(commandsIn(second))).toHaveLength(1);
 });
 
@@ -196,7 +196,7 @@ test("rule 134: of two running survivors that know the same commits, the one wit
   expect(await clock.settle(commandsIn(backup))).toHaveLength(2);
 });
 
-test("a new learner that answers without data does not count as silent", async () => {
+test("a new learner that answers without data does not count as unreachable", async () => {
   const { clock, network } = cluster;
   await write("a");
   const leader = await cluster.leader();
@@ -215,7 +215,7 @@ test("a new learner that answers without data does not count as silent", async (
     rescueRunning(new Map([leader.id, "n4"].map((id) => [id, connect(id)]))),
   );
 
-  expect(backup.source.silent).toEqual(lost);
+  expect(backup.source.unreachable).toEqual(lost);
 });
 
 test("a backup of a survivor ends before an unreadable entry, and names the entries that it lacks", async () => {

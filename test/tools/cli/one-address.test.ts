@@ -127,7 +127,7 @@ test("the dashboard shows every member behind a balancer, and notices when one s
     expect.poll(
       async () => {
         const state = await collector.state();
-        return state?.members.filter((each) => each.state !== "silent").map(({ id }) => id);
+        return state?.members.filter((each) => each.state !== "unreachable").map(({ id }) => id);
       },
       { timeout: LONG_TIMEOUT_MS },
     );

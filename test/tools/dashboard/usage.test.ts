@@ -146,7 +146,7 @@ test("a command that runs again after a conflict counts as one call", async () =
   expect(await counts()).toMatchObject({ copy: { calls: 1, errors: 0, conflicts: 1 } });
 });
 
-test("the page adds up all members, also one without a direct connection, and names a silent one", async () => {
+test("the page adds up all members, also one without a direct connection, and names an unreachable one", async () => {
   const { world, clock, db, shop, leader, counts } = await setUp();
   const { id } = world.cluster.followersOf(leader)[0] ?? leader;
   for (const client of [db, world.client(id)])
@@ -157,5 +157,5 @@ test("the page adds up all members, also one without a direct connection, and na
 
   world.cluster.crash(id);
   expect(await counts()).toMatchObject({ parse: { calls: 1 } });
-  expect((await clock.settle(listCalls(db))).silent).toEqual([id]);
+  expect((await clock.settle(listCalls(db))).unreachable).toEqual([id]);
 });

@@ -62,9 +62,9 @@ test("members are found by their names, even if the endpoints have other address
   const tunnel = answer("localhost:9001", statusOf("n2", { role: "leader" }));
   const unknown = answer("localhost:9002", undefined, false);
   expect(states([tunnel, unknown, answer("n1:1", statusOf("n1"), false)])).toEqual([
-    "n1 voter silent",
+    "n1 voter unreachable",
     "n2 voter leader",
-    "n3 voter silent",
+    "n3 voter unreachable",
   ]);
 });
 
@@ -74,7 +74,7 @@ test("the members are those of the leader with the highest term, and others that
   const leader = answer("n2:1", statusOf("n2", { role: "leader", currentTerm: 2, members }));
   expect(states([old, leader])).toEqual([
     "n2 voter leader",
-    "n3 voter silent",
+    "n3 voter unreachable",
     "n1 outsider leader",
   ]);
 });
@@ -105,7 +105,7 @@ test("the timeline has each state of the last minutes, and events for all change
 
   expect(timeline.spans["n1"]).toEqual([
     { from: 0, to: 1000, state: "leader", term: 1 },
-    { from: 1000, state: "silent", term: 1 },
+    { from: 1000, state: "unreachable", term: 1 },
   ]);
   expect(timeline.events.map(({ text }) => text)).toEqual([
     "n2 leads (term 2)",

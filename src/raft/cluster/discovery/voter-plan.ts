@@ -16,13 +16,13 @@ import { majority } from "../../core/quorum.ts";
 import type { Member, MembershipChange, NodeId } from "../../core/types.ts";
 import type { LeavingAdvice } from "../../interfaces/transport.ts";
 
-/** An instance that has been silent for this long gets no new task, and a change that gives it a vote is cancelled. */
+/** An instance that has been unreachable for this long gets no new task, and a change that gives it a vote is cancelled. */
 export const ABSENT_AFTER = 4;
 
-/** A voter that has been silent or unhealthy for this long is replaced. A restart or a pause is usually shorter. */
+/** A voter that has been unreachable or unhealthy for this long is replaced. A restart or a pause is usually shorter. */
 export const DEAD_AFTER = 20;
 
-/** A learner that has been silent for this long is dropped. */
+/** A learner that has been unreachable for this long is dropped. */
 export const FORGOTTEN_AFTER = 120;
 
 /** A learner must have kept up for this long before it gets a vote, unless a voter is leaving, or no voter has the code that the leader needs. */
@@ -135,7 +135,7 @@ export function adviceFor(view: View, id: NodeId): LeavingAdvice {
   if (staying.length > 0 && staying.every(isBroken) && !isBroken(self)) return "linger";
   const missing = majority(voters.length) - staying.length;
   if (missing <= 0) return "stop";
-  // A silent learner may be a successor that is cut off.
+  // An unreachable learner may be a successor that is cut off.
   if (!instances.some((each) => (each.role === "voter" ? isHere(each) : !each.isLeaving)))
     return "last";
   // Voters that restart with their disks get no successors, so they stop in turn. The order is by id, so that it is the same for each leader.
@@ -312,7 +312,7 @@ function changeOfVoters(
   return { type: "change", change: { add, remove: removed.map(({ id }) => id) }, why };
 }
 
-/** Returns the voters to replace. Those that have been silent for longest come first, because the others still count. */
+/** Returns the voters to replace. Those that have been unreachable for longest come first, because the others still count. */
 function goingVoters(view: View): readonly Instance[] {
   return withRole(view, "voter")
     .filter((each) => each.isLeaving || each.silence >= DEAD_AFTER)
@@ -445,7 +445,7 @@ function describe(voters: readonly Instance[]): string {
 }
 
 function problemOf(voter: Instance): string {
-  if (!isStaying(voter)) return voter.isLeaving ? "is leaving" : "is silent";
+  if (!isStaying(voter)) return voter.isLeaving ? "is leaving" : "is unreachable";
   if (voter.health === "full") return "has a full disk";
   return isBehind(voter) ? "does not keep up" : "lacks an intact state";
 }

@@ -35,7 +35,7 @@ export function findingsFor(
   if (missing !== undefined) return [missing];
   if (active === undefined) return [];
   // An instance whose release this leader does not know yet may be ready, so it counts as one that serves.
-  const others = instances.filter((each) => !each.isSilent && (each.isReady || !each.release));
+  const others = instances.filter((each) => !each.isUnreachable && (each.isReady || !each.release));
   const isOpen = (text: string): boolean => !accepted.includes(gistOf(text));
   const losses = others.some((each) => each.isReady)
     ? []

@@ -18,7 +18,7 @@ import type { StoreMachine } from "../state-machine.ts";
 import type { Rollout } from "./rollout.ts";
 import type { ExtendedCluster } from "../../../raft/interfaces/extension.ts";
 
-/** Time in milliseconds for which a silent instance's constraints stay enforced. It may only be paused, and then writes when it resumes. */
+/** Time in milliseconds for which an unreachable instance's constraints stay enforced. It may only be paused, and then writes when it resumes. */
 const PAUSE_MS = 10_000;
 
 type State = Pick<StoreMachine, "releases" | "indexes">;
@@ -53,7 +53,9 @@ export class IndexSteps {
     const { instances = [], record } = this.#rollout;
     const wanted = this.#wanted(time);
     // Just after an election, the leader does not know all instances.
-    const isSure = instances.every(({ release, isSilent }) => release !== undefined || isSilent);
+    const isSure = instances.every(
+      ({ release, isUnreachable }) => release !== undefined || isUnreachable,
+    );
     const present = this.#state.indexes.all.filter(({ state }) => state !== "dropping");
     const unused = isSure ? present.filter((index) => !wanted.has(identityOf(index))) : [];
     this.#unusedSince = new Map(unused.map(({ id }) => [id, this.#unusedSince.get(id) ?? time]));

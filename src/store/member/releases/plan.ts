@@ -13,7 +13,7 @@ import { isDeepStrictEqual } from "node:util";
 import { missingIn, newMigrationsIn } from "../../protocol/releases.ts";
 import type { Release, ReleaseRecord } from "../../protocol/releases.ts";
 
-/** If a release falls silent twice within this many milliseconds, calls of its new commands do not activate it. Once may be a restart. */
+/** If a release becomes unreachable twice within this many milliseconds, calls of its new commands do not activate it. Once may be a restart. */
 const DISTRUST_MS = 600_000;
 
 /** A member that has modules, or may have some. */
@@ -21,7 +21,7 @@ export interface Instance {
   /** `undefined` if it has not told this leader. */
   readonly release: Release | undefined;
   readonly isReady: boolean;
-  readonly isSilent: boolean;
+  readonly isUnreachable: boolean;
   /** The reasons why it is held. */
   readonly findings: readonly string[];
 }
@@ -48,7 +48,9 @@ export interface Successor {
 /** Returns the releases that should follow the active one, the best one first. The list is usually empty. */
 export function successorsIn(view: View): readonly Successor[] {
   const { active, begun, instances } = view;
-  const ready = instances.flatMap((each) => (each.isReady && !each.isSilent && each.release) || []);
+  const ready = instances.flatMap(
+    (each) => (each.isReady && !each.isUnreachable && each.release) || [],
+  );
   const countOf = ({ id }: Release): number => ready.filter((each) => each.id === id).length;
   const migrates = (release: Release): boolean => newMigrationsIn(release, begun).length > 0;
   const isHeld = ({ id }: Release): boolean =>
@@ -61,7 +63,7 @@ export function successorsIn(view: View): readonly Successor[] {
   const yields = (release: Release, rivals: readonly Release[]): boolean =>
     !view.isStuck && release.id !== view.promoted && rivals.some((each) => isSubset(release, each));
   const holders = instances.filter(({ release }) => !release || release.id === active?.id);
-  if (active === undefined || holders.every(({ isSilent }) => isSilent)) {
+  if (active === undefined || holders.every(({ isUnreachable }) => isUnreachable)) {
     const why = active ? `no instance of ${active.id} responds` : "it is the first one";
     // A migration cannot be taken back, so a canary must not begin it while the others restart.
     const hasSay = ({ release }: Instance): boolean =>
@@ -76,7 +78,7 @@ export function successorsIn(view: View): readonly Successor[] {
   }
   // A starting instance counts only if it may have the active release or a migration affects it. A restart must not change the majority.
   const counted = instances.filter(
-    (each) => each.isReady || each.isSilent || holders.includes(each),
+    (each) => each.isReady || each.isUnreachable || holders.includes(each),
   );
   return others.flatMap((release): Successor | [] => {
     if (yields(release, [active, ...others])) return [];
@@ -106,10 +108,13 @@ export function isExtension(release: Release, base: Release): boolean {
 
 /** Returns a warning if some commands must fail, whichever release is active. */
 export function splitIn(instances: readonly Instance[]): string | undefined {
-  // A starting or silent instance may be the one that has all modules.
+  // A starting or unreachable instance may be the one that has all modules.
   const names = new Set(
     instances
-      .flatMap(({ release, isReady, isSilent }) => (isReady && !isSilent && release?.modules) || [])
+      .flatMap(
+        ({ release, isReady, isUnreachable }) =>
+          (isReady && !isUnreachable && release?.modules) || [],
+      )
       .map(({ name }) => name),
   );
   const lacksOne = ({ release }: Instance): boolean =>
@@ -148,5 +153,5 @@ function brokenBy(release: Release, { instances, begun }: View): readonly Instan
   const added = newMigrationsIn(release, begun);
   const lacks = ({ prefix, migrations }: Release["tables"][number]): boolean =>
     added.some((each) => each.prefix === prefix && !migrations.includes(each.name));
-  return instances.filter((each) => !each.isSilent && each.release?.tables.some(lacks));
+  return instances.filter((each) => !each.isUnreachable && each.release?.tables.some(lacks));
 }

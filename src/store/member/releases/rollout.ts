@@ -39,7 +39,7 @@ export interface KnownInstance extends Instance {
   readonly report: Report | undefined;
   /** Whether it has passed its check, but has not said ready yet. */
   readonly mayPass: boolean;
-  /** The last cluster time at which it was not silent. */
+  /** The last cluster time at which it was not unreachable. */
   readonly heardAt: number;
 }
 
@@ -210,7 +210,7 @@ export class Rollout {
   #newSummaries(instances: readonly KnownInstance[]): Report["schemas"] | undefined {
     const { active, schemas: former = [] } = this.record;
     const own = instances
-      .filter((each) => each.isReady && !each.isSilent && each.release?.id === active?.id)
+      .filter((each) => each.isReady && !each.isUnreachable && each.release?.id === active?.id)
       .toSorted((a, b) => (b.announced?.run ?? 0) - (a.announced?.run ?? 0))[0]?.report?.schemas;
     const others = former.filter(({ prefix }) => !this.#tables.has(prefix));
     const all = own && [...others, ...own];
@@ -263,7 +263,9 @@ export class Rollout {
   #hasArrived(instances: readonly KnownInstance[], name: string): boolean {
     const { active, indexes, passes } = this.#seen;
     const running = passes.filter(({ state }) => state === "running");
-    const meant = instances.filter((each) => (name ? each.member.name === name : !each.isSilent));
+    const meant = instances.filter((each) =>
+      name ? each.member.name === name : !each.isUnreachable,
+    );
     return meant.every(
       ({ release, isReady }) =>
         isReady &&
@@ -277,12 +279,12 @@ export class Rollout {
 
   /** Returns a member as an instance, unless it has no modules. */
   #instanceOf(member: LedMember): KnownInstance | [] {
-    const { announcement: text, isSilent } = member;
+    const { announcement: text, isUnreachable } = member;
     const former = this.instances?.find((each) => each.member.announcement === text);
     const announced = text === undefined ? undefined : (former?.announced ?? announcementIn(text));
     const { release, report, isReady = false } = announced ?? {};
     if (announced !== undefined && release === undefined) return [];
-    const heardAt = isSilent
+    const heardAt = isUnreachable
       ? (this.instances?.find((each) => each.member.id === member.id)?.heardAt ?? 0)
       : this.#time;
     return {
@@ -292,7 +294,7 @@ export class Rollout {
       release,
       report,
       isReady,
-      isSilent,
+      isUnreachable,
       findings: [],
       mayPass: false,
     };
@@ -300,8 +302,9 @@ export class Rollout {
 
   /** Tells a starting instance whether it may say ready, as soon as that is decided. */
   #judge(instance: KnownInstance, all: readonly KnownInstance[]): KnownInstance {
-    const { member, announced, release, isReady, isSilent } = instance;
-    if (announced === undefined || release === undefined || isReady || isSilent) return instance;
+    const { member, announced, release, isReady, isUnreachable } = instance;
+    if (announced === undefined || release === undefined || isReady || isUnreachable)
+      return instance;
     const { record } = this;
     const indexes = this.#state.indexes.all;
     const findings = findingsFor(release, announced.report, {
@@ -357,8 +360,8 @@ export class Rollout {
   };
 }
 
-function stateOf({ isSilent, isReady, findings }: KnownInstance) {
-  if (isSilent || isReady) return isSilent ? "silent" : "ready";
+function stateOf({ isUnreachable, isReady, findings }: KnownInstance) {
+  if (isUnreachable || isReady) return isUnreachable ? "unreachable" : "ready";
   return findings.length > 0 ? "held" : "starting";
 }
 

@@ -99,7 +99,7 @@ function reportRescue(file: string, { source, ...saved }: Saved, json = false): 
   if (json) return report(JSON.stringify({ file, ...saved, ...source }));
   report(`Wrote the state of ${source?.member} at log index ${saved.index} to ${place} (${saved.bytes} bytes).
 Later writes are missing, even if they were acknowledged. "quorate backup FILE --check" shows what it contains.`);
-  if (source?.silent.length) report(`Silent members: ${source.silent.join(", ")}.`);
+  if (source?.unreachable.length) report(`Unreachable members: ${source.unreachable.join(", ")}.`);
   for (const reason of source?.refused ?? []) report(`Left out ${reason}`);
 }
 

@@ -185,7 +185,7 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
   if (known.length === 0)
     return [`${id} at ${address} does not belong to a cluster yet: ${waitingFor ?? "it waits"}`];
   if (status.role !== "leader") return await remarksWithoutLeader(status, askAt);
-  // Only a leader that uses `discover` says who is leaving. It replaces silent members by itself.
+  // Only a leader that uses `discover` says who is leaving. It replaces unreachable members by itself.
   const isHealing = known.some(({ isLeaving }) => isLeaving !== undefined);
   const waits = isHealing
     ? [`The leader waits: ${waitingFor}`]
@@ -208,14 +208,14 @@ async function remarksOn(status: RemoteStatus, askAt: Ask): Promise<readonly str
         : ["", `The clock of ${name} is ${clockOffsetOf(offsetMs)}. Synchronize it.`],
     ),
     ...(check === undefined || check.outcome === "equal" ? [] : ["", ...remarksOnCheck(check)]),
-    ...(isHealing ? [] : await remarksOnSilent(status, askAt)),
+    ...(isHealing ? [] : await remarksOnUnreachable(status, askAt)),
   ];
 }
 
 /** Only a member itself knows how far its restore is. */
 async function remarksOnProgress(leader: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
   const heard = sorted(leader.members).filter(
-    ({ lastContactMs = Infinity }) => lastContactMs <= SILENT_MS,
+    ({ lastContactMs = Infinity }) => lastContactMs <= UNREACHABLE_AFTER_MS,
   );
   const reports = await Promise.all(heard.map(askAt));
   return [
@@ -257,7 +257,7 @@ function namesOf(named: readonly { readonly id: string }[]): string {
   return named.map(({ id }) => id).join(", ");
 }
 
-// Advice on members that do not take part. The leader only knows that they are silent, so the command asks their addresses why.
+// Advice on members that do not take part. The leader only knows that they are unreachable, so the command asks their addresses why.
 
 /** Asks a member for its status, once. */
 type Ask = (member: Pick<MemberStatus, "id" | "address">) => Promise<Report>;
@@ -265,11 +265,11 @@ type Ask = (member: Pick<MemberStatus, "id" | "address">) => Promise<Report>;
 /** The result of checking the address of a member. */
 type Finding =
   /** `empty` means that the process has the member's name, but does not belong to a cluster. */
-  | { readonly type: "running" | "silent" | "empty" }
+  | { readonly type: "running" | "unreachable" | "empty" }
   | { readonly type: "other"; readonly text: string };
 
-/** Time in milliseconds after which a member that has not answered the leader is reported as silent. */
-const SILENT_MS = 3000;
+/** Time in milliseconds after which a member that has not answered the leader is reported as unreachable. */
+const UNREACHABLE_AFTER_MS = 3000;
 
 /** Returns the most useful status among the endpoints. Prefers an endpoint that knows a leader, then an endpoint that has a cluster. */
 async function bestInformed(settings: ClientSettings): Promise<RemoteStatus | undefined> {
@@ -283,12 +283,12 @@ async function bestInformed(settings: ClientSettings): Promise<RemoteStatus | un
 }
 
 /** Returns lines about the members that do not answer this leader. */
-async function remarksOnSilent(leader: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
-  const silent = leader.members.filter(
+async function remarksOnUnreachable(leader: RemoteStatus, askAt: Ask): Promise<readonly string[]> {
+  const unreachable = leader.members.filter(
     ({ entriesBehind, stalled, lastContactMs = Infinity }) =>
-      !stalled && entriesBehind !== undefined && lastContactMs > SILENT_MS,
+      !stalled && entriesBehind !== undefined && lastContactMs > UNREACHABLE_AFTER_MS,
   );
-  const remarks = silent.map(async (member) => {
+  const remarks = unreachable.map(async (member) => {
     const finding = findingFrom(await askAt(member), member, leader);
     return ["", ...adviceOn(member, finding, leader)];
   });
@@ -320,13 +320,17 @@ async function remarksWithoutLeader(status: RemoteStatus, askAt: Ask): Promise<r
   ];
 }
 
-const STATES = { running: "runs", silent: "does not answer", empty: "runs with an empty folder" };
+const STATES = {
+  running: "runs",
+  unreachable: "does not answer",
+  empty: "runs with an empty folder",
+};
 
 function findingFrom(report: Report, { id }: MemberStatus, { clusterUid }: RemoteStatus): Finding {
   if ("error" in report) {
     const { code } = report.error;
     if (code === "RAFT_OVERLOADED") return { type: "running" };
-    if (code === "RAFT_CONNECTION_LOST" || code === "RAFT_TIMEOUT") return { type: "silent" };
+    if (code === "RAFT_CONNECTION_LOST" || code === "RAFT_TIMEOUT") return { type: "unreachable" };
     return { type: "other", text: `refuses this command: ${describeFailure(report.error)}` };
   }
   const found = report.status;
@@ -345,7 +349,7 @@ function adviceOn(
   const replacement = `  quorate members replace ${id}`;
   const unreached = `${id} runs at ${address}, but does not answer ${leader.id}. Check the network between them, and the logs of both.`;
   switch (finding.type) {
-    case "silent":
+    case "unreachable":
       return [
         `${id} does not respond at ${address}. The end of its log says why it has stopped.`,
         "After RAFT_COPIED_DATA or RAFT_CORRUPT, or if its data is lost, start it with an empty folder, and then:",

@@ -32,7 +32,7 @@ const STATE_NAMES: Readonly<Record<Member["state"], string>> = {
   follower: "follower",
   "pre-candidate": "looks for votes",
   candidate: "candidate",
-  silent: "no answer",
+  unreachable: "no answer",
 };
 
 const CONTROL_NAMES: Readonly<Record<Control, string | undefined>> = {
@@ -45,7 +45,7 @@ const CONTROL_NAMES: Readonly<Record<Control, string | undefined>> = {
 
 const KIND_NAMES = { voter: "", learner: "does not vote", outsider: "not a member" };
 
-const LEGEND = { leader: "leads", "": "follows", candidate: "election", silent: "no answer" };
+const LEGEND = { leader: "leads", "": "follows", candidate: "election", unreachable: "no answer" };
 
 const DISK_HINT =
   "A member creates the files of its log in advance, and keeps a reserve for a full disk.";
@@ -165,7 +165,7 @@ function Buttons({ member: { id, control }, canPause }: { member: Member; canPau
 
 function distanceOf({ behind, log, state }: Member, writesPerSecond: number): string {
   if (log === undefined || state === "leader") return "";
-  if (behind === undefined) return state === "silent" ? "when last seen" : "";
+  if (behind === undefined) return state === "unreachable" ? "when last seen" : "";
   // Under load, some entries are always in flight.
   return behind <= Math.max(10, writesPerSecond) ? "up to date" : `${count(behind)} behind`;
 }

@@ -6,7 +6,7 @@ import { settings } from "./connection.tsx";
 import { count } from "./format.ts";
 import { brief, linkTo, Problem, useAnswer, visible } from "./parts.tsx";
 
-const BADGES = { ready: "", starting: "running", held: "bad", silent: "warning" };
+const BADGES = { ready: "", starting: "running", held: "bad", unreachable: "warning" };
 
 export function Releases() {
   const { answer, problem } = useAnswer("releases", {});

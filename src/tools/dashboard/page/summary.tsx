@@ -53,11 +53,15 @@ function summaryOf(members: readonly Member[]): Sentence {
   const voters = members.filter(({ kind }) => kind === "voter");
   if (voters.length === 0) return withoutCluster(members);
   const majority = Math.floor(voters.length / 2) + 1;
-  const silent = members.filter(({ kind, state }) => kind !== "outsider" && state === "silent");
+  const unreachable = members.filter(
+    ({ kind, state }) => kind !== "outsider" && state === "unreachable",
+  );
   const cutOff = members.filter(({ control }) => control === "cut-off");
-  const working = voters.filter((one) => !silent.includes(one) && !cutOff.includes(one)).length;
+  const working = voters.filter(
+    (one) => !unreachable.includes(one) && !cutOff.includes(one),
+  ).length;
   const leader = leaderOf(members.filter((one) => !cutOff.includes(one)));
-  const named = silent.find(
+  const named = unreachable.find(
     ({ id, control }) => control === undefined && members.some((one) => one.leader === id),
   );
   if (leader === undefined && named !== undefined) {
@@ -74,12 +78,14 @@ function summaryOf(members: readonly Member[]): Sentence {
   const title = `${leader.id} leads`;
   const full = members.filter(isDiskAlmostFull);
   const reserve = describeReserve(working - majority);
-  if (silent.length + cutOff.length + full.length === 0 && leader.problem === undefined)
+  if (unreachable.length + cutOff.length + full.length === 0 && leader.problem === undefined)
     return { type: "good", title, text: `${allAnswer(members.length)} ${reserve}` };
   const problems = [
-    ...(silent.length === 0
+    ...(unreachable.length === 0
       ? []
-      : [`${list(silent.map(({ id }) => id))} ${silent.length === 1 ? "does" : "do"} not answer.`]),
+      : [
+          `${list(unreachable.map(({ id }) => id))} ${unreachable.length === 1 ? "does" : "do"} not answer.`,
+        ]),
     ...(cutOff.length === 0
       ? []
       : [`${list(cutOff.map(({ id }) => id))} ${cutOff.length === 1 ? "is" : "are"} cut off.`]),
@@ -103,7 +109,7 @@ function describeReserve(voters: number): string {
 }
 
 function withoutCluster(members: readonly Member[]): Sentence {
-  const isAnswered = members.some(({ state }) => state !== "silent");
+  const isAnswered = members.some(({ state }) => state !== "unreachable");
   return isAnswered
     ? { type: "warning", title: "No cluster yet", text: "The members have not bootstrapped it." }
     : {

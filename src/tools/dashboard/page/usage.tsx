@@ -9,9 +9,11 @@ type Cell = string | readonly [number, string];
 
 export function Usage() {
   const [calls, sizes] = [useAnswer("calls", {}, 5000), useAnswer("sizes", {}, 30_000)];
-  const { silent = [] } = calls.answer ?? {};
+  const { unreachable = [] } = calls.answer ?? {};
   const missing =
-    silent.length === 0 ? undefined : `The calls on ${list(silent)} are missing: no answer.`;
+    unreachable.length === 0
+      ? undefined
+      : `The calls on ${list(unreachable)} are missing: no answer.`;
   return (
     <>
       <Sortable

@@ -661,7 +661,7 @@ describe("rule 131: healing", () => {
     expect(await roles()).toBe("abc+");
     expect((await cluster.leader()).status()).toMatchObject({
       failureTolerance: 0,
-      waitingFor: "the voter c is silent: start another instance",
+      waitingFor: "the voter c is unreachable: start another instance",
     });
     await start("d");
     await cluster.clock.advance(6_000);

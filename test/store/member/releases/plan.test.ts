@@ -23,7 +23,7 @@ function successorsOf(
   const instances = [...ready, ...starting].map((release, at) => ({
     release,
     isReady: at < ready.length,
-    isSilent: false,
+    isUnreachable: false,
     findings: at < ready.length ? [] : findings,
   }));
   const view = {

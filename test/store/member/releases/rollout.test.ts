@@ -76,7 +76,7 @@ describe("store rule 153: a release becomes active when two thirds of the instan
     expect(await done(db.use(V1).total())).toEqual({ total: 1, code: "old" });
   });
 
-  test("a silent instance counts against the new side of blue-green, which needs a promotion @slow", async () => {
+  test("an unreachable instance counts against the new side of blue-green, which needs a promotion @slow", async () => {
     const { cluster, clock, db, done, deploy, activeVersion } = await start([V1], { size: 4 });
     for (const id of ["n3", "n4"]) await deploy(id, [V2]);
     await cluster.shutDown("n2");
@@ -238,7 +238,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
     expect(await activeVersion()).toBe(1);
   });
 
-  test("a canary that has fallen silent is replaced within four seconds, and takes over only once more @slow", async () => {
+  test("a canary that has become unreachable is replaced within four seconds, and takes over only once more @slow", async () => {
     const { cluster, db, done, failure, deploy } = await start([plain]);
     await deploy("n3", [freezing]);
 

@@ -129,7 +129,7 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
     const { code, stdout } = await run("backup", file, "--without-leader", "--endpoints", name);
     expect(code).toBe(0);
     expect(stdout).toContain("Later writes are missing");
-    expect(stdout).toContain(`Silent members: ${lost.map((n) => `i${n}`).join(", ")}.`);
+    expect(stdout).toContain(`Unreachable members: ${lost.map((n) => `i${n}`).join(", ")}.`);
     const { stdout: checked } = await run("backup", file, "--check");
     const lastWriteAt = Date.parse(/last write was at (\S+)\./.exec(checked)?.[1] ?? "");
     // Cluster time can differ a little from the wall clock.
@@ -144,7 +144,7 @@ describe.runIf(process.platform === "linux")("the worst case", () => {
       "--endpoints",
       `127.0.0.${kept}:${port}`,
     );
-    expect(JSON.parse(relayed.stdout)).toMatchObject({ silent: lost.map((n) => `i${n}`) });
+    expect(JSON.parse(relayed.stdout)).toMatchObject({ unreachable: lost.map((n) => `i${n}`) });
 
     const early = await run("bootstrap", `127.0.0.6:${port}`, "--backup", file);
     expect(early.stderr).toContain("there is a cluster already");

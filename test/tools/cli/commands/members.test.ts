@@ -166,7 +166,7 @@ describe("the output of quorate members", () => {
     expect((await quorate("members", ...place)).stdout).toContain(`\nn2 ${progress}.\n`);
   });
 
-  test("names a change in progress and a silent member, and the commands for both", async () => {
+  test("names a change in progress and an unreachable member, and the commands for both", async () => {
     const place = await answering({
       members: [
         member("n1"),
@@ -210,7 +210,7 @@ In other cases, remove the cause and restart it.
         member("n3", { isLeaving: false, entriesBehind: 40, lastContactMs: 65_000 }),
       ],
       failureTolerance: 0,
-      waitingFor: "n3 is silent: start another instance",
+      waitingFor: "n3 is unreachable: start another instance",
     });
     expect((await quorate("members", ...place)).stdout)
       .toBe(`MEMBER  ADDRESS  ROLE            BEHIND      LAST HEARD
@@ -220,7 +220,7 @@ n3      n3:7000  voter           40 entries  65 s ago
 
 The cluster stops if one more voter fails.
 
-The leader waits: n3 is silent: start another instance
+The leader waits: n3 is unreachable: start another instance
 `);
   });
 
