@@ -38,22 +38,22 @@ console.log("only a local read can be stale");
 await scenario({ stateMachine: bank, members: 5 }, async (cluster) => {
   const old = await cluster.leader();
   await old.propose("deposit", 7);
-  const heir = cluster.members.find((member) => member !== old);
-  assert(heir);
-  const held = cluster.hold({ from: old, to: heir, type: "TimeoutNow" });
-  const outcome = old.transferLeadership(heir).catch((error) => error.outcome);
+  const transferee = cluster.members.find((member) => member !== old);
+  assert(transferee);
+  const held = cluster.hold({ from: old, to: transferee, type: "TimeoutNow" });
+  const outcome = old.transferLeadership(transferee).catch((error) => error.outcome);
   await cluster.until(() => held.count > 0);
-  cluster.isolate(heir);
+  cluster.isolate(transferee);
   await cluster.crash(old);
   assert.equal(await outcome, "unknown");
 
   const next = await cluster.leader();
   cluster.heal();
   await next.propose("deposit", 1);
-  assert.equal(await heir.read((state) => state.total), 8);
+  assert.equal(await transferee.read((state) => state.total), 8);
   await held.deliver(); // or held.drop()
   await cluster.advance(1000);
-  assert.equal(await cluster.leader(), next); // the heir has ignored the old message
+  assert.equal(await cluster.leader(), next); // the transferee has ignored the old message
 });
 console.log("an interrupted transfer loses no write");
 

@@ -188,18 +188,18 @@ async function checkTransfer(
   const voters = safety.ghost.configuration?.voters.map(({ id }) => safety.ghost.view(id)?.slot);
   const others = core.filter((slot) => slot !== simulation.leader() && voters?.includes(slot));
   if (others.length === 0) return;
-  const heir = new Rng(schedule.seed, "heir").pick(others);
+  const transferee = new Rng(schedule.seed, "heir").pick(others);
   for (let attempt = 1; attempt <= TRANSFER_ATTEMPTS; attempt += 1) {
     const leader = simulation.leader();
-    if (leader !== undefined) simulation.transfer(leader, heir);
+    if (leader !== undefined) simulation.transfer(leader, transferee);
     const done = await scheduler.run(
       scheduler.nowUs + withinUs,
-      () => simulation.leader() === heir,
+      () => simulation.leader() === transferee,
     );
     if (done || safety.violation !== undefined) return;
   }
-  const text = `the leadership was transferred to n${heir + 1} ${TRANSFER_ATTEMPTS} times, but the leader is ${leaderOf(simulation)}`;
-  safety.report("transfer-succeeds", text, heir);
+  const text = `the leadership was transferred to n${transferee + 1} ${TRANSFER_ATTEMPTS} times, but the leader is ${leaderOf(simulation)}`;
+  safety.report("transfer-succeeds", text, transferee);
 }
 
 /** `members-converge`: these nodes apply all committed entries in time. */

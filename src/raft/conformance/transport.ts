@@ -156,11 +156,11 @@ const MESSAGE_TESTS: Tests<World> = {
     await Promise.all([n2.transport.close(), n2.transport.close()]);
     await n2.transport.close();
 
-    const heir = world.node("n2/a", address);
-    await heir.start();
-    heir.setPeers(n1, heir);
-    await world.deliver(n1, heir, heartbeat("n1/a", "n2/a"));
-    await world.deliver(heir, n1, heartbeat("n2/a", "n1/a"));
+    const newcomer = world.node("n2/a", address);
+    await newcomer.start();
+    newcomer.setPeers(n1, newcomer);
+    await world.deliver(n1, newcomer, heartbeat("n1/a", "n2/a"));
+    await world.deliver(newcomer, n1, heartbeat("n2/a", "n1/a"));
   },
 
   async "a second transport at the same address is refused"(world) {

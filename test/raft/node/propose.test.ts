@@ -148,8 +148,8 @@ test("rule 60: propose resolves if the next leader commits the command", async (
   expect(proposal.state).toBe("pending");
 
   wire.fate = () => [0];
-  const [heir] = cluster.followersOf(old);
-  cluster.network.cut(heir?.id ?? "", old.id);
+  const [transferee] = cluster.followersOf(old);
+  cluster.network.cut(transferee?.id ?? "", old.id);
   await cluster.clock.until(() => old.status().role === "follower" || proposal.state !== "pending");
   cluster.network.healAll();
   await cluster.clock.until(() => proposal.state !== "pending");

@@ -176,10 +176,10 @@ function shrink(view: View): PlanStep | undefined {
   const isSettled: Test = (each) =>
     hasKeptUp(each, STEADY_AFTER) || each.uptime >= waited + DEAD_AFTER;
   if (!fit.some(isSettled)) return undefined;
-  const heirs = fit.toSorted((a, b) => b.uptime - a.uptime).slice(0, view.voters);
+  const nextVoters = fit.toSorted((a, b) => b.uptime - a.uptime).slice(0, view.voters);
   const removed = goingVoters(view);
-  const promoted = heirs.filter((each) => !voters.includes(each));
-  const demoted = voters.filter((each) => !removed.includes(each) && !heirs.includes(each));
+  const promoted = nextVoters.filter((each) => !voters.includes(each));
+  const demoted = voters.filter((each) => !removed.includes(each) && !nextVoters.includes(each));
   const why = `${describe(removed)}, and cannot wait any longer`;
   return changeOfVoters(view, why, { promoted, demoted, removed });
 }
