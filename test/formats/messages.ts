@@ -242,7 +242,7 @@ export const FORMATS: Readonly<Record<string, Format>> = {
       transfer: [{ target: "n2", from: "n1" }],
       verify: [{}],
       repair: [{ from: ["n2"] }],
-      successor: [{ term: 3 }],
+      "next-leader": [{ term: 3 }],
     },
     encodeMemberRequest,
     (bytes) => memberRequestFrom(decode(bytes)),

@@ -95,10 +95,10 @@ async function failFollower(drill: Drill): Promise<void> {
 
   // A crash or a restart changes the shares of the releases. If another one becomes active, the leader hands over.
   const releaseAt = (slot: number) => simulation.processes[slot]?.release;
-  const successor = simulation.leader() ?? follower;
+  const nextLeader = simulation.leader() ?? follower;
   const isProtected = options.preVote && options.checkQuorum;
   if (!isProtected || (state.role === "leader" && state.currentTerm === term)) return;
-  if (fault === undefined && releaseAt(successor) !== releaseAt(leader))
+  if (fault === undefined && releaseAt(nextLeader) !== releaseAt(leader))
     return void safety.excuses.allow("otherRelease");
   safety.report(
     "stable-leader",

@@ -69,7 +69,7 @@ function endingLeases(rng: Rng, { durationMs, raft, nodes }: FaultContext): Draf
   const timeoutMs = raft.electionTimeoutMs ?? 500;
   const drafts: Draft[] = [];
   for (let atMs = 4 * timeoutMs; atMs < durationMs; atMs += 6 * timeoutMs) {
-    const end = rng.pick([cutOff, restartingVoters, successor, lateAnswers, reportedGone]);
+    const end = rng.pick([cutOff, restartingVoters, cutOffTarget, lateAnswers, reportedGone]);
     const beginMs = atMs + rng.below(timeoutMs);
     drafts.push(...slowLeader(beginMs, 4 * timeoutMs, nodes));
     drafts.push(...end(rng, beginMs, timeoutMs, nodes));
@@ -134,7 +134,7 @@ function restartingVoters(rng: Rng, atMs: number, timeoutMs: number, nodes: numb
 }
 
 /** The leader asks another server to take over, but hears nothing from it. */
-function successor(rng: Rng, atMs: number, timeoutMs: number, nodes: number): Drafts {
+function cutOffTarget(rng: Rng, atMs: number, timeoutMs: number, nodes: number): Drafts {
   return [
     at(atMs, { type: "transfer", to: rng.below(nodes) }),
     {

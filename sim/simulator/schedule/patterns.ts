@@ -73,12 +73,12 @@ function staleLeader(rng: Rng, { durationMs, raft }: FaultContext): readonly Dra
       when: { type: "at", atMs: atMs + 5 },
       action: { type: "propose", target: "leader", count: rng.pick([3, 100]) },
     },
-    ...(isSucceeded ? [successorCrash(atMs + 4 * timeoutMs, timeoutMs)] : []),
+    ...(isSucceeded ? [nextLeaderCrash(atMs + 4 * timeoutMs, timeoutMs)] : []),
   ]);
 }
 
 /** The leader that was elected in the meantime crashes when the old one comes back. */
-function successorCrash(atMs: number, timeoutMs: number): Draft {
+function nextLeaderCrash(atMs: number, timeoutMs: number): Draft {
   return {
     when: { type: "at", atMs },
     action: { type: "crash", target: "leader", downMs: 2 * timeoutMs },

@@ -21,7 +21,7 @@ export interface Setup {
    * - Leaders have no flow control: they send each entry to all members at once.
    * - Servers count a vote or an acknowledgement at once if it decides nothing yet.
    * - After the last election timeout, servers ignore messages that only show them a higher term.
-   * - If a removed leader can choose its successor, not every choice is explored.
+   * - If a removed leader can choose the next leader, not every choice is explored.
    */
   readonly isEager?: boolean;
   /** The slots of the voters before and after the change. The first voter is in slot 0. */

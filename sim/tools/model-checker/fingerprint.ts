@@ -120,7 +120,7 @@ function leadershipOf(
     newsDeadline: 0,
     checkedApplied: 0,
     idleApplyChecks: 0,
-    hasAskedSuccessor: false,
+    hasAskedTarget: false,
     peers,
   };
 }

@@ -7,7 +7,7 @@ import { MAX_ITEMS_PER_FRAME } from "../protocol/responses.ts";
 import type { ClientConnection, OutgoingRequest } from "./connection.ts";
 import type { TimelineCheck } from "./known-cluster.ts";
 import type { RequestOwner } from "./operation.ts";
-import type { SuccessorWatch } from "./successor.ts";
+import type { NextLeaderWatch } from "./next-leader.ts";
 
 /**
  * A command that tests whether a node only lags or has lost data. It has no effect, because it closes session 1, which never exists. Unlike
@@ -21,7 +21,7 @@ const PROBE: RequestBody = {
 export class ConnectionState {
   readonly connection: ClientConnection<RequestOwner>;
   readonly check: TimelineCheck;
-  readonly watch: SuccessorWatch;
+  readonly watch: NextLeaderWatch;
   /** The reason why the node must not receive commands and queries. */
   mismatch: RaftError | undefined;
   /** The error that makes the client move to another node once the current frame has been handled. */
@@ -35,7 +35,7 @@ export class ConnectionState {
   constructor(
     connection: ClientConnection<RequestOwner>,
     check: TimelineCheck,
-    watch: SuccessorWatch,
+    watch: NextLeaderWatch,
   ) {
     this.connection = connection;
     this.check = check;

@@ -5,7 +5,7 @@ import { isVoter, membersOf } from "../core/membership.ts";
 import type { Progress } from "../core/progress.ts";
 import { hasQuorum } from "../core/quorum.ts";
 import { configurationOf, type Leadership, type RaftState } from "../core/state.ts";
-import { successorOf } from "../core/transfer.ts";
+import { transferTargetOf } from "../core/transfer.ts";
 import type { NodeId } from "../core/types.ts";
 import type { LedMember, LedMembers, VoteAdvice } from "../interfaces/extension.ts";
 import type { Announcement } from "../interfaces/transport.ts";
@@ -127,7 +127,7 @@ export class Announcements implements Part {
     const { now, options } = this.#state;
     const isDue = (peer: Progress): boolean =>
       now >= (this.#askedAt.get(peer) ?? -Infinity) + REPEAT_AFTER * options.electionTimeoutMs;
-    const best = successorOf(
+    const best = transferTargetOf(
       this.#state,
       leadership,
       (peer) => ids.includes(peer.id) && isDue(peer),

@@ -1,8 +1,8 @@
 /**
  * Cluster time: how long the cluster has had a leader, in milliseconds. Every entry carries it, so all members agree on it.
  *
- * A leader measures this time on its own monotonic clock. It sends the time in its heartbeats, so that its successor also counts periods
- * without writes. Only the newest leader's time is valid. A disconnected leader keeps counting while its successor is being elected, so its
+ * A leader measures this time on its own monotonic clock. It sends the time in its heartbeats, so that the next leader also counts periods
+ * without writes. Only the newest leader's time is valid. A disconnected leader keeps counting while the next leader is being elected, so its
  * own time can be too high if it leads again.
  */
 

@@ -12,7 +12,7 @@ import type { Progress } from "./progress.ts";
 import { hasQuorum, majority } from "./quorum.ts";
 import { becomeFollower } from "./role.ts";
 import { configurationOf, type Leadership, type RaftState, type Resignation } from "./state.ts";
-import { startTransfer, successorOf } from "./transfer.ts";
+import { startTransfer, transferTargetOf } from "./transfer.ts";
 import type { Member, NodeId } from "./types.ts";
 
 /** Number of checks in a row without progress after which a member is stalled. By then, TCP has resent a lost packet three times. */
@@ -40,7 +40,7 @@ export function checkHealth(state: RaftState, leadership: Leadership): void {
   const peers = [...leadership.progress.values()];
   for (const peer of peers) checkPeer(state, leadership, peer);
   const problem = problemOf(state, leadership);
-  const successor = fasterVoter(state, leadership);
+  const target = fasterVoter(state, leadership);
   for (const peer of peers) peer.active = false;
 
   if (problem !== undefined) {
@@ -48,9 +48,9 @@ export function checkHealth(state: RaftState, leadership: Leadership): void {
     becomeFollower(state, state.currentTerm);
     if (problem.reason === "stall")
       state.electionDeadline += PAUSE_TIMEOUTS * options.electionTimeoutMs;
-  } else if (successor !== undefined && leadership.transfer === undefined) {
-    state.resignation = { term: state.currentTerm, reason: "apply", members: [successor] };
-    startTransfer(state, leadership, successor);
+  } else if (target !== undefined && leadership.transfer === undefined) {
+    state.resignation = { term: state.currentTerm, reason: "apply", members: [target] };
+    startTransfer(state, leadership, target);
   }
 }
 
@@ -157,10 +157,10 @@ function hasWorseDisk(state: RaftState, voters: readonly Progress[]): boolean {
   );
 }
 
-/** Returns a successor that has applied the entries on which the leader's state machine has been stuck for several checks. */
+/** Returns a target for a transfer that has applied the entries on which the leader's state machine has been stuck for several checks. */
 function fasterVoter(state: RaftState, leadership: Leadership): NodeId | undefined {
   const { applying = Infinity, lastApplied } = state;
-  const faster = successorOf(
+  const faster = transferTargetOf(
     state,
     leadership,
     ({ active, health }) => active && health.lastApplied >= applying,

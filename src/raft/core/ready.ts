@@ -68,7 +68,7 @@ export type Input =
    * tells a leader the same about another member, until that member's next response to a heartbeat.
    */
   | { readonly type: "eligibility"; readonly isIneligible: boolean; readonly peer?: NodeId }
-  /** Tells a leader whether another member is about to stop. The leader then prefers other successors. */
+  /** Tells a leader whether another member is about to stop. The leader then prefers other targets for a transfer. */
   | { readonly type: "leaving"; readonly peer: NodeId; readonly isLeaving: boolean }
   /**
    * Add and remove members (thesis, chapter 4). The core answers in the same turn, with one element of `Ready.changes`. The change

@@ -19,13 +19,13 @@ export function onTransfer(state: RaftState, input: Input & { type: "transfer" }
   const { leadership } = state;
   if (leadership === undefined) return;
   const { transfer } = leadership;
-  const target = input.target ?? transfer?.target ?? successorOf(state, leadership)?.id;
+  const target = input.target ?? transfer?.target ?? transferTargetOf(state, leadership)?.id;
   if (target === undefined || target === transfer?.target || !maySucceed(state, target)) return;
 
   startTransfer(state, leadership, target);
 }
 
-/** Records whether this server or a follower is eligible to be a successor. */
+/** Records whether this server or a follower is eligible to be the next leader. */
 export function onEligibility(
   state: RaftState,
   { peer, isIneligible }: Input & { type: "eligibility" },
@@ -54,7 +54,7 @@ export function isRetired(state: RaftState): boolean {
 /** Starts a leadership transfer, because this leader is no longer a voter. */
 export function handOver(state: RaftState, leadership: Leadership): void {
   if (leadership.transfer !== undefined) return;
-  const target = successorOf(state, leadership)?.id;
+  const target = transferTargetOf(state, leadership)?.id;
   if (target === undefined) return;
   startTransfer(state, leadership, target);
   // The other members, also removed ones, learn that the change is committed.
@@ -76,7 +76,7 @@ export function continueTransfer(state: RaftState, leadership: Leadership): void
   if (mustLeave && state.commitIndex < lastIndex) return;
 
   transfer.asked = true;
-  leadership.hasAskedSuccessor = true;
+  leadership.hasAskedTarget = true;
   send(state, { type: "TimeoutNow", ...headerTo(state, transfer.target) });
   if (mustLeave) becomeFollower(state, state.currentTerm);
 }
@@ -106,11 +106,11 @@ function maySucceed(state: RaftState, id: NodeId): boolean {
 }
 
 /**
- * Chooses a successor among the members that pass `test`. It has responded within an election timeout, and is eligible to lead. The longest log
+ * Chooses the target of a transfer among the members that pass `test`. It has responded within an election timeout, and is eligible to lead. The longest log
  * wins, and then the latest response. A member that is leaving yields to one that stays and keeps up.
  * Only a leader that is no longer a voter takes any voter if there is no such member.
  */
-export function successorOf(
+export function transferTargetOf(
   state: Readonly<RaftState>,
   { progress, startedAt }: Leadership,
   test: (peer: Progress) => boolean = () => true,

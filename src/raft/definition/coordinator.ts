@@ -310,7 +310,7 @@ export class Coordinator implements Supervised, Announcer {
 
   /**
    * Chooses the member that may take its long snapshot. A snapshot on a follower delays no command, because the follower still writes its log. So
-   * the followers go first. Then this leader hands over, and asks its successor for a turn. `SnapshotTaker` limits how long a member waits.
+   * the followers go first. Then this leader hands over, and asks the next leader for a turn. `SnapshotTaker` limits how long a member waits.
    */
   #nextTurn(all: Reporter[], members: LedMembers, { term, time }: LedCluster): NodeId | undefined {
     const { id, logger } = this.#host;

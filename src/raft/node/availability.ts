@@ -6,7 +6,7 @@
 
 import { majority } from "../core/quorum.ts";
 import { configurationOf } from "../core/state.ts";
-import { successorOf } from "../core/transfer.ts";
+import { transferTargetOf } from "../core/transfer.ts";
 import { rejection, type LeaderHint, type RaftError } from "../errors.ts";
 import { refusalError } from "./proposals.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
@@ -94,7 +94,7 @@ export class Availability {
     const why = this.#ownProblem;
     if (configurationOf(state).voters.length > 0) {
       if (why === undefined) return undefined;
-      // A halted leader may have no successor, so it uses the code whose advice reaches the callers.
+      // A halted leader may be unable to hand over, so it uses the code whose advice reaches the callers.
       if (why === this.#node.damage.halt && state.role === "leader")
         return rejection("RAFT_UNAVAILABLE", why);
       // A client that reaches only this member needs the leader's name to ask for a relay.
@@ -127,7 +127,7 @@ export class Availability {
     // A state machine in doubt chooses the next leader itself, because it knows who has applied the command. Another transfer would block that.
     if (this.#ownProblem === this.#node.supervisor?.suspension) return;
     if (leadership.transfer !== undefined || state.commitIndex < leadership.firstIndex) return;
-    const target = successorOf(state, leadership)?.id;
+    const target = transferTargetOf(state, leadership)?.id;
     if (target !== undefined) this.#node.report({ type: "transfer", target });
   }
 

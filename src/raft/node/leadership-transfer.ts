@@ -7,7 +7,7 @@ import { nameOf } from "../core/bootstrap.ts";
 import { has, membersOf } from "../core/membership.ts";
 import { hasQuorum } from "../core/quorum.ts";
 import { configurationOf } from "../core/state.ts";
-import { successorOf } from "../core/transfer.ts";
+import { transferTargetOf } from "../core/transfer.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import { format } from "../util/check-options.ts";
 import { NodeCall, type Waiters } from "./call.ts";
@@ -48,7 +48,7 @@ export class LeadershipTransfer {
       const { notLeaderError } = this.#driver.availability;
       if (notLeaderError !== undefined) throw notLeaderError;
       const named = voter && state.leadership?.progress.get(voter.id);
-      if (named === undefined ? this.hasSuccessor : !named.health.isIneligible) return true;
+      if (named === undefined ? this.hasTarget : !named.health.isIneligible) return true;
       if (state.now < refuseAt) return undefined;
       const text =
         target === undefined
@@ -77,10 +77,12 @@ export class LeadershipTransfer {
   }
 
   /** Whether this member leads and another voter could take over now. */
-  get hasSuccessor(): boolean {
+  get hasTarget(): boolean {
     const { state } = this.#driver.raft;
     if (this.#driver.availability.stopReason !== undefined) return false;
-    return state.leadership !== undefined && successorOf(state, state.leadership) !== undefined;
+    return (
+      state.leadership !== undefined && transferTargetOf(state, state.leadership) !== undefined
+    );
   }
 
   /**
@@ -113,7 +115,7 @@ export class LeadershipTransfer {
     const isDeserted = () =>
       membersOf(configurationOf(raft.state)).filter(({ id }) => members.isPresent(id)).length <= 1;
     const handOver = async (): Promise<void> => {
-      if (this.hasSuccessor) await this.#attempt(() => this.leave(), isDeserted);
+      if (this.hasTarget) await this.#attempt(() => this.leave(), isDeserted);
     };
     await this.#attempt((signal) => this.#compare(machine, signal), lacksMajority, limit);
     const ledIn = raft.state.leadership && raft.state.currentTerm;

@@ -19,7 +19,7 @@ import type { Sources } from "./snapshots/incoming.ts";
 import { verdictFor } from "../cluster/verification/verdict.ts";
 import type { Progress } from "../core/progress.ts";
 import type { Input } from "../core/ready.ts";
-import { successorOf } from "../core/transfer.ts";
+import { transferTargetOf } from "../core/transfer.ts";
 import { Scope } from "../util/scope.ts";
 import type { Settings } from "./options.ts";
 import type { Host } from "../cluster/part.ts";
@@ -322,7 +322,7 @@ export class Damage {
     // A new leader does not know yet who has a state.
     const isNew = this.#since(leadership?.startedAt ?? 0) < FIRST_PAUSE;
     const isLast =
-      leadership && !successorOf(this.#state, leadership, (peer) => isNew || hasState(peer));
+      leadership && !transferTargetOf(this.#state, leadership, (peer) => isNew || hasState(peer));
     return this.errorFor(cause, isLast ? "RAFT_STATE_DAMAGED" : "RAFT_NOT_LEADER");
   }
 
@@ -384,7 +384,7 @@ export class Damage {
     if (isRepairing) this.#triedAt = now;
     const pause = Math.min(MAX_PAUSE, FIRST_PAUSE * 2 ** (this.#attempts - 1));
     if (leader === undefined || this.#since(this.#triedAt) < pause) return undefined;
-    const target = leadership && successorOf(this.#state, leadership, hasState)?.id;
+    const target = leadership && transferTargetOf(this.#state, leadership, hasState)?.id;
     // A halted leader serves no clients anyway, and `Availability` hands over if it can.
     const keepsServing = leadership !== undefined && this.halt === undefined;
     if (leadership?.transfer || (keepsServing && target === undefined)) return undefined;

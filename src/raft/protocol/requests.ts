@@ -201,7 +201,7 @@ const memberRequestRule = variants({
   /** Replaces the state of the member that gets the request. */
   repair: { from: optional(arrayOf(anyText, 64)) },
   /** Waits until the member knows a leader of a higher term. */
-  successor: { term: natural },
+  "next-leader": { term: natural },
 });
 
 export type MemberRequest = Accepted<typeof memberRequestRule>;

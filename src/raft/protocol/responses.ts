@@ -121,8 +121,8 @@ export const leaderHintRule = namedFields({
   address: textOf(1, MAX_CLIENT_FRAME_BYTES),
 });
 
-/** The answer to the request `successor`. */
-export const successorRule = namedFields({
+/** The answer to the request `next-leader`. */
+export const nextLeaderRule = namedFields({
   clusterUid: anyText,
   term: natural,
   leader: leaderHintRule,

@@ -177,7 +177,7 @@ function privilegeOfMemberRequest(request: MemberRequest): Privilege | undefined
   const role = "operator";
   switch (request.type) {
     case "ready":
-    case "successor":
+    case "next-leader":
       return undefined;
     case "change":
       return { role, action: "change the members", details: `: ${quoted(request.change)}` };

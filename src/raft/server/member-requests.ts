@@ -8,7 +8,7 @@ import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import type { FirstState } from "../interfaces/state-machine.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import type { MemberRequest } from "../protocol/requests.ts";
-import { successorRule } from "../protocol/responses.ts";
+import { nextLeaderRule } from "../protocol/responses.ts";
 import { packMembers, type RemoteStatus } from "../protocol/status.ts";
 import type { Guard } from "./authorization.ts";
 
@@ -59,9 +59,9 @@ export async function runMemberRequest(
       index: 0,
       value: pack(repairedRule, await host.repair({ signal, from: request.from })),
     };
-  if (request.type === "successor") {
+  if (request.type === "next-leader") {
     const found = await host.leaderAfter(request.term, signal);
-    return { index: 0, value: pack(successorRule, { ...host.status(), ...found }) };
+    return { index: 0, value: pack(nextLeaderRule, { ...host.status(), ...found }) };
   }
   const { index, members } = await membersAfter(host, request, signal, chunks);
   return { index, value: packMembers(guard.visibleMembers(members)) };
@@ -69,7 +69,7 @@ export async function runMemberRequest(
 
 async function membersAfter(
   host: MemberHost,
-  request: Exclude<MemberRequest, { readonly type: "verify" | "repair" | "successor" }>,
+  request: Exclude<MemberRequest, { readonly type: "verify" | "repair" | "next-leader" }>,
   signal: AbortSignal,
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<MembersChanged> {

@@ -71,7 +71,7 @@ test.each<[string, Message, number]>([
   ["an append without entries", from("b", 3).append({ prev: [1, 1] }), 1],
   ["a snapshot", from("b", 3).install(snapshotAt([3, 50])), 50],
 ])(
-  "store rule 1: a deposed leader that leads again forgets its own time after %s of its successor",
+  "store rule 1: a deposed leader that leads again forgets its own time after %s of the next leader",
   (_, message, time) => {
     const a = leader({ log: [1], term: 1, snapshots: new Map() });
     a.advance(90).receive(message);
@@ -88,7 +88,7 @@ test("store rule 1: a new leader ignores the heartbeats of a leader that may lac
   expect(timeOfNextLeader(a)).toBe(6000);
 });
 
-test("a leader that loses its majority and leads again without a successor continues from its last heartbeat", () => {
+test("a leader that loses its majority and leads again without another leader in between continues from its last heartbeat", () => {
   const a = leader({ log: [1], term: 1 });
   // Its votes count as responses in the first check of its majority, after 100 ms.
   a.advance(200);

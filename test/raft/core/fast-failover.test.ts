@@ -274,7 +274,7 @@ describe("rule 121: followers learn how long a leader pauses", () => {
     expect(a.state.electionDeadline - a.now).toBe(silenceTimeoutOf(a));
   });
 
-  test("the pause of a leader that was replaced counts for its successor", () => {
+  test("the pause of a leader that was replaced counts for the next leader", () => {
     const a = following().advance(40).receive(from("b", 4).heartbeat());
     expect(silenceTimeoutOf(a.advance(5).receive(heartbeat))).toBeCloseTo(2 * 45, 1);
   });

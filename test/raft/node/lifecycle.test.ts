@@ -47,8 +47,8 @@ test("a stopped leader reports itself as a follower and emits role, leader and s
   expect(leader.status()).toMatchObject({ role: "follower", peers: [] });
   expect(leader.status().leader).toBeUndefined();
   expect(leader.status().leaderHint).toBeUndefined();
-  const successor = { id: expect.any(String), address: expect.any(String) };
-  expect(events).toEqual(["follower", undefined, successor, undefined, ["stopped", undefined]]);
+  const nextLeader = { id: expect.any(String), address: expect.any(String) };
+  expect(events).toEqual(["follower", undefined, nextLeader, undefined, ["stopped", undefined]]);
   for (const target of cluster.ids) {
     expect(await failureOf(leader.transferLeadership(target))).toMatchObject({
       code: "RAFT_STOPPED",

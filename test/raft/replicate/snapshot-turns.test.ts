@@ -191,7 +191,7 @@ test("rule 149: a member that stops waits for no turn", async () => {
   expect(at(2).node.status().snapshotIndex).toBeGreaterThan(200);
 });
 
-test("rule 149: the successor has applied its log, even if another member has the newer snapshot", async () => {
+test("rule 149: the next leader has applied its log, even if another member has the newer snapshot", async () => {
   const { machines, run, untilSnapshots, handOvers } = await started();
   await untilSnapshots(2);
   const slow = machines.get(3) as Machine;

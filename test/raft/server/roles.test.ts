@@ -157,7 +157,7 @@ const MEMBER_REQUESTS: Record<MemberRequest["type"], Attempt> = {
   transfer: [MEMBERS, members({ type: "transfer", target: "n2", from: "" })],
   verify: [VERIFY, members({ type: "verify" })],
   repair: [VERIFY, members({ type: "repair", from: undefined })],
-  successor: [STATUS, members({ type: "successor", term: 0 })],
+  "next-leader": [STATUS, members({ type: "next-leader", term: 0 })],
 };
 
 const COMMAND_ROWS: Record<CommandType, string> = {

@@ -72,7 +72,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_CONFLICT: (failure) =>
     isCertain(failure) &&
     (failure.isNearlyLate || failure.error.message.startsWith("several rows")),
-  // A leader without a successor ends the call that has met the record.
+  // A leader that cannot hand over ends the call that has met the record.
   RAFT_STATE_DAMAGED: (failure) => isCertain(failure) && failure.during("damaged record"),
   RAFT_NO_SPACE: ({ method, excuses }) => !READS.test(method) && excuses.hasHappened("quota"),
   RAFT_SESSION_EXPIRED: (failure) =>

@@ -88,7 +88,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
   },
   "deposed-leader": {
     subject: "the read of a service that is still connected to a deposed leader",
-    // A client asks for the successor after a tenth of `attemptTimeoutMs`.
+    // A client asks for the next leader after a tenth of `attemptTimeoutMs`.
     maxMs: 100 + WORK_MS,
     async measure(lab) {
       const [{ db }, writer, key] = [
@@ -157,7 +157,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
       "a pause of 200 ms and a later freeze of the leader",
       2 * 250 + 200,
       async (lab) => {
-        // Only the paused leader and its successor learn of a pause that has caused an election.
+        // Only the paused leader and the next one learn of a pause that has caused an election.
         for (let pauses = lab.followers.length / 2; pauses > 0; pauses -= 1) {
           lab.leader.pauseUntil(lab.simulation.scheduler.nowUs + 200_000);
           await lab.sleep(1000);

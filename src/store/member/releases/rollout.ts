@@ -191,10 +191,10 @@ export class Rollout {
       callSoon?.();
       return { ...this.beginning(next.release), isLost: next.isLost };
     }
-    const successor = this.isActive ? undefined : members.handOver(membersWith(active));
-    if (successor !== undefined)
+    const nextLeader = this.isActive ? undefined : members.handOver(membersWith(active));
+    if (nextLeader !== undefined)
       logger?.info(
-        `hands over to ${successor}, because this member ${this.describe() ?? "is not ready"}`,
+        `hands over to ${nextLeader}, because this member ${this.describe() ?? "is not ready"}`,
       );
     if (!this.isActive || active === undefined) return undefined;
     const schemas = this.#newSummaries(instances);

@@ -258,7 +258,7 @@ describe("rule 137: unhealthy voters", () => {
   );
 });
 
-describe("a leader prefers a successor that stays (rule 148)", () => {
+describe("a leader prefers to hand over to a member that stays (rule 148)", () => {
   test.each([0, 1])("if the follower %i is leaving", async (at) => {
     await bootstrapped("abc");
     const leader = await cluster.leader();

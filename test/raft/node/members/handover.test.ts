@@ -1,4 +1,4 @@
-/** A leader chooses its successor, and calls end after their point of no return. */
+/** A leader chooses the next leader, and calls end after their point of no return. */
 
 import { expect, test } from "vitest";
 import { Cluster } from "../../../support/cluster.ts";
@@ -45,7 +45,7 @@ test.each([
   expect(leader.status().leader).toBe(right);
 });
 
-test("a member in quarantine is refused as the successor, and accepted right after its repair", async () => {
+test("a member in quarantine is refused as the target, and accepted right after its repair", async () => {
   const cluster = await withQuarantine("n2");
   const [{ clock }, leader] = [cluster, cluster.node("n1")];
   const refused = { code: "RAFT_TRANSFER_FAILED", outcome: "rejected" };

@@ -235,7 +235,7 @@ function leadershipOver(id: string): NonNullable<RaftState["leadership"]> {
     noGrantsUntil: -Infinity,
     reads: [],
     transfer: undefined,
-    hasAskedSuccessor: false,
+    hasAskedTarget: false,
     uncommittedBytes: 0,
     catchUp: undefined,
   };

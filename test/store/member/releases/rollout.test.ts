@@ -158,7 +158,7 @@ describe("store rule 155: other members pass calls on and hand over", () => {
     expect((await done(db.status())).remark).toBeUndefined();
   });
 
-  test("a leader whose successor never takes over accepts writes most of the time", async () => {
+  test("a leader whose target never takes over accepts writes most of the time", async () => {
     const { cluster, clock, deploy, lead, lost } = await start([V1]);
     await deploy("n3", [V2]);
     await deploy("n2", [oldBilling(3)]);
@@ -215,7 +215,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
     expect(cluster.log.join()).toContain("its new command bank.freeze was called. It now runs all");
   });
 
-  test("the successor of a stopping canary does not hand the leadership back to it", async () => {
+  test("the next leader after a stopping canary does not hand the leadership back to it", async () => {
     const { cluster, clock, db, done, deploy } = await start([plain]);
     await deploy("n3", [freezing]);
     await done(db.use(freezing).freeze());

@@ -1,5 +1,5 @@
 /**
- * Finds the successor of a member that has fallen silent. A host without power closes no connections, and the members replace such a
+ * Finds the next leader after a member has fallen silent. A host without power closes no connections, and the members replace such a
  * leader long before `attemptTimeoutMs` ends. So the client asks another member to name the leader of a higher term as soon as there is
  * one.
  *
@@ -11,7 +11,7 @@ import { unpackChecked } from "../codec/rules.ts";
 import { rejection, type LeaderHint } from "../errors.ts";
 import type { Timer } from "../interfaces/clock.ts";
 import { encodeMemberRequest } from "../protocol/requests.ts";
-import { successorRule, type Sender } from "../protocol/responses.ts";
+import { nextLeaderRule, type Sender } from "../protocol/responses.ts";
 import { onAbort, Scope } from "../util/scope.ts";
 import { lateTimers, type ClientConnection } from "./connection.ts";
 import type { KnownCluster } from "./known-cluster.ts";
@@ -39,7 +39,7 @@ type Member = Sender & { readonly dialled: string };
 type Watched = Pick<ClientConnection<unknown>, "silentSince" | "signal" | "close">;
 
 /** Watches one connection. If its member is silent and another member leads, closes the connection with an error that names the leader. */
-export class SuccessorWatch {
+export class NextLeaderWatch {
   readonly #connection: Watched;
   readonly #settings: ClientSettings;
   readonly #cluster: KnownCluster;
@@ -97,7 +97,7 @@ export class SuccessorWatch {
     if (now >= dueAt) dueAt += this.#spreadMs(member);
     if (now >= dueAt && this.#search === undefined && this.#needsLeader()) {
       this.#search = { scope: new Scope(clock), since };
-      void this.#leaveForSuccessor(member, this.#search.scope, since);
+      void this.#leaveForNextLeader(member, this.#search.scope, since);
     }
     const delayMs = now < dueAt ? Math.min(stepMs, Math.ceil(dueAt - now)) : stepMs;
     this.#timer = lateTimers(clock).setTimer(delayMs, () => this.#check());
@@ -109,11 +109,11 @@ export class SuccessorWatch {
   }
 
   /** Waits for a new leader, and then closes the connection if `member` is still silent. Never rejects. */
-  async #leaveForSuccessor(member: Member, { signal }: Scope, since: number): Promise<void> {
+  async #leaveForNextLeader(member: Member, { signal }: Scope, since: number): Promise<void> {
     const { leaderAfter } = this.#settings;
     const leader = await (leaderAfter === undefined
       ? this.#askOthers(member, signal)
-      : successorOf(member, signal, leaderAfter).catch(() => undefined));
+      : nextLeaderOf(member, signal, leaderAfter).catch(() => undefined));
     if (leader === undefined || this.#connection.silentSince !== since) return;
     const text = `${member.id} does not answer, and ${leader.id} leads now`;
     this.#connection.close(rejection("RAFT_NOT_LEADER", text, { leader }));
@@ -137,11 +137,11 @@ export class SuccessorWatch {
       try {
         const other = await MemberConnection.open(address, settings, signal);
         const stopWatching = onAbort(signal, () => other.close());
-        return await successorOf(member, signal, async (term) => {
+        return await nextLeaderOf(member, signal, async (term) => {
           signal.throwIfAborted();
-          const query = encodeMemberRequest({ type: "successor", term });
+          const query = encodeMemberRequest({ type: "next-leader", term });
           const { value } = await other.request({ type: "members", query });
-          const answer = unpackChecked(successorRule, "successor of a leader", value);
+          const answer = unpackChecked(nextLeaderRule, "next leader", value);
           if (answer.clusterUid === this.#cluster.uid && answer.term > term) return answer;
           throw rejection("RAFT_WRONG_CLUSTER", `${address} belongs to another cluster`);
         }).finally(() => {
@@ -157,7 +157,7 @@ export class SuccessorWatch {
 }
 
 /** Resolves with the first leader other than `member`. Skips later terms in which `member` itself was elected. */
-async function successorOf(
+async function nextLeaderOf(
   member: Sender,
   signal: AbortSignal,
   leaderAfter: LeaderAfter,
