@@ -29,7 +29,7 @@ const LEFT_OUT = {
   stickyUntil: 0,
   promisedUntil: 0,
   leaderTime: 0,
-  resignation: 0,
+  stepDown: 0,
   isReceiving: 0,
   isIneligible: 0,
   forwarding: 0,

@@ -175,7 +175,7 @@ export class Space implements Part {
       this.#reclaim(state.now, usage);
     }
     if (this.#known.size === 0) return;
-    if (state.leadership === undefined) return this.#resign();
+    if (state.leadership === undefined) return this.#onStepDown();
     if (this.#acceptedBytes - (this.#marks.at(-1)?.bytes ?? -Infinity) < MARK_BYTES) {
       // Reports expire even if no other one arrives.
       if (usage === undefined || isReceiving) this.#decide(state);
@@ -281,7 +281,7 @@ export class Space implements Part {
     if (former !== undefined && this.#fullest === undefined) logger.info("accepts new data again");
   }
 
-  #resign(): void {
+  #onStepDown(): void {
     this.#known.clear();
     this.#marks = [];
     this.#fullest = undefined;

@@ -11,7 +11,7 @@ import { isVoter } from "./membership.ts";
 import type { Progress } from "./progress.ts";
 import { hasQuorum, majority } from "./quorum.ts";
 import { becomeFollower } from "./role.ts";
-import { configurationOf, type Leadership, type RaftState, type Resignation } from "./state.ts";
+import { configurationOf, type Leadership, type RaftState, type StepDown } from "./state.ts";
 import { startTransfer, transferTargetOf } from "./transfer.ts";
 import type { Member, NodeId } from "./types.ts";
 
@@ -44,12 +44,12 @@ export function checkHealth(state: RaftState, leadership: Leadership): void {
   for (const peer of peers) peer.active = false;
 
   if (problem !== undefined) {
-    state.resignation = { term: state.currentTerm, ...problem };
+    state.stepDown = { term: state.currentTerm, ...problem };
     becomeFollower(state, state.currentTerm);
     if (problem.reason === "stall")
       state.electionDeadline += PAUSE_TIMEOUTS * options.electionTimeoutMs;
   } else if (target !== undefined && leadership.transfer === undefined) {
-    state.resignation = { term: state.currentTerm, reason: "apply", members: [target] };
+    state.stepDown = { term: state.currentTerm, reason: "apply", members: [target] };
     startTransfer(state, leadership, target);
   }
 }
@@ -119,10 +119,7 @@ function checkPeer(state: RaftState, leadership: Leadership, peer: Progress): vo
 }
 
 /** Returns the reason to step down, if there is one. */
-function problemOf(
-  state: RaftState,
-  leadership: Leadership,
-): Omit<Resignation, "term"> | undefined {
+function problemOf(state: RaftState, leadership: Leadership): Omit<StepDown, "term"> | undefined {
   const { options } = state;
   const configuration = configurationOf(state);
   const voters = [...leadership.progress.values()].filter(({ id }) => isVoter(configuration, id));

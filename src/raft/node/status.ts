@@ -5,7 +5,7 @@
 
 import { nameOf } from "../core/bootstrap.ts";
 import { has, isVoter } from "../core/membership.ts";
-import { configurationOf, type RaftState, type Resignation } from "../core/state.ts";
+import { configurationOf, type RaftState, type StepDown } from "../core/state.ts";
 import type { RaftStatus } from "../core/status.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
@@ -141,7 +141,7 @@ export function diagnosticsOf(
 /** Tells the operator why this member has given up its leadership, and which members are stalled or too slow for a read lease. */
 export class HealthLog {
   readonly #logger: Logger;
-  #resignation: Resignation | undefined;
+  #stepDown: StepDown | undefined;
   /** The time of the leader's next check. Followers only become stalled at a check. */
   #checkAt = 0;
   #stalled: readonly NodeId[] = [];
@@ -152,10 +152,10 @@ export class HealthLog {
   }
 
   onTurn(state: Readonly<RaftState>): void {
-    const { resignation, leadership, options } = state;
-    if (resignation !== undefined && !isSame(resignation, this.#resignation))
-      this.#logger.warn(describeResignation(options.id, resignation));
-    this.#resignation = resignation;
+    const { stepDown, leadership, options } = state;
+    if (stepDown !== undefined && !isSame(stepDown, this.#stepDown))
+      this.#logger.warn(describeStepDown(options.id, stepDown));
+    this.#stepDown = stepDown;
     if (leadership === undefined || leadership.quorumCheckDeadline === this.#checkAt) return;
 
     this.#checkAt = leadership.quorumCheckDeadline;
@@ -192,16 +192,16 @@ function isOutside(state: Readonly<RaftState>): boolean {
 
 /** Explains why the member has stepped down, as long as no election has followed. */
 function whyNoLeader({
-  resignation,
+  stepDown,
   currentTerm,
   leader,
   options,
 }: Readonly<RaftState>): string | undefined {
-  const isCurrent = resignation?.term === currentTerm && leader === undefined;
-  return isCurrent ? describeResignation(options.id, resignation) : undefined;
+  const isCurrent = stepDown?.term === currentTerm && leader === undefined;
+  return isCurrent ? describeStepDown(options.id, stepDown) : undefined;
 }
 
-function describeResignation(id: NodeId, { term, reason, members }: Resignation): string {
+function describeStepDown(id: NodeId, { term, reason, members }: StepDown): string {
   const names = members.map(nameOf).join(", ");
   const start = `${nameOf(id)} has given up the leadership of term ${term}, because`;
   switch (reason) {
@@ -216,7 +216,7 @@ function describeResignation(id: NodeId, { term, reason, members }: Resignation)
   }
 }
 
-/** Whether two resignations have the same term and reason. A leader retries a failed handover, which should be logged only once. */
-function isSame(one: Resignation, other: Resignation | undefined): boolean {
+/** Whether two step-downs have the same term and reason. A leader retries a failed handover, which should be logged only once. */
+function isSame(one: StepDown, other: StepDown | undefined): boolean {
   return one.term === other?.term && one.reason === other.reason;
 }

@@ -57,7 +57,7 @@ describe("rule 104: a leader needs progress, not only responses", () => {
     network.advance(5 * ELECTION_MS);
 
     expect(a.role).toBe("follower");
-    expect(a.state.resignation).toEqual({ term: 1, reason: "stall", members: ["b", "c"] });
+    expect(a.state.stepDown).toEqual({ term: 1, reason: "stall", members: ["b", "c"] });
     network.advance(4 * ELECTION_MS);
     const [next = "a"] = leaders(network);
     expect(next).not.toBe("a");
@@ -74,7 +74,7 @@ describe("rule 104: a leader needs progress, not only responses", () => {
       network.advance(ELECTION_MS / 5);
     }
 
-    expect(a.state.resignation).toMatchObject({ reason: "stall" });
+    expect(a.state.stepDown).toMatchObject({ reason: "stall" });
   });
 
   test("a stalled leader that alone has the longest log leads again after a pause", () => {
@@ -135,7 +135,7 @@ describe("rule 104: a leader needs progress, not only responses", () => {
     a.propose("large");
     whileReceiving(network, 8 * ELECTION_MS);
 
-    expect(a.state.resignation).toMatchObject({ term: 1, reason: "stall" });
+    expect(a.state.stepDown).toMatchObject({ term: 1, reason: "stall" });
   });
 
   test("a leader whose disk is slow to compact the log stays, unless entries wait for that", () => {
@@ -149,7 +149,7 @@ describe("rule 104: a leader needs progress, not only responses", () => {
     a.propose("y");
     network.advance(ELECTION_MS);
 
-    expect(a.state.resignation).toMatchObject({ term: 1, reason: "disk" });
+    expect(a.state.stepDown).toMatchObject({ term: 1, reason: "disk" });
   });
 
   test("a follower does not count as stalled because its snapshot has taken long", () => {
@@ -180,7 +180,7 @@ describe("rule 104: a leader needs progress, not only responses", () => {
     expect(a.role).toBe("leader");
     network.advance(10 * ELECTION_MS);
 
-    expect(a.state.resignation).toMatchObject({ term: 1, reason: "stall" });
+    expect(a.state.stepDown).toMatchObject({ term: 1, reason: "stall" });
   });
 });
 
@@ -192,7 +192,7 @@ describe("rule 105: a leader hands over if its state machine hangs", () => {
     a.propose("x");
     network.advance(5 * ELECTION_MS);
 
-    expect(a.state.resignation).toMatchObject({ term: 1, reason: "apply" });
+    expect(a.state.stepDown).toMatchObject({ term: 1, reason: "apply" });
     expect(leaders(network)).toHaveLength(1);
     expect(a.role).toBe("follower");
   });
