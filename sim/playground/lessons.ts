@@ -371,7 +371,7 @@ const snapshot: Lesson = {
 
 const members: Lesson = {
   id: "members",
-  title: "A change of the members",
+  title: "A membership change",
   schedule: script(
     { nodes: 5, initialMembers: 3, durationMs: 1400 },
     { 700: changeVoters(n1, n2, n3, n4, n5) },

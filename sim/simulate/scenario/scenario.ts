@@ -271,7 +271,7 @@ async function settle(simulation: Simulation): Promise<readonly number[]> {
     if (incarnation !== undefined) scheduler.resume(incarnation.actor);
     oscillator.drift(0);
   }
-  // A change of the members can remove a voter. It need not end while a member is down, or has lost its disk.
+  // A membership change can remove a voter. It need not end while a member is down, or has lost its disk.
   const isSteady = (): boolean =>
     operator.openCalls.length === 0 &&
     ghost.openConfigurations.every((each) => nextConfiguration(each) === undefined);

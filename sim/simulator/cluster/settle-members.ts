@@ -180,7 +180,7 @@ async function checkChangeEnds(
     const text = `these calls have not ended: ${operator.openCalls.join(", ")}`;
     return safety.report("operator-calls-end", text, simulation.leader());
   }
-  const text = `a change of the members did not end within ${CHANGE_WITHIN} election timeouts: ${JSON.stringify(configuration)}`;
+  const text = `a membership change did not end within ${CHANGE_WITHIN} election timeouts: ${JSON.stringify(configuration)}`;
   safety.report("member-changes-end", text, simulation.leader());
 }
 

@@ -145,7 +145,7 @@ function requestText(
     case "rebuild-member":
       return `an operator replaces ${first} by its own new disk on ${second}, but the old process keeps running`;
     case "cancel-change":
-      return "an operator cancels the change of the members";
+      return "an operator cancels the membership change";
   }
 }
 

@@ -1,4 +1,4 @@
-/** Finds the steps of a change of the members, which can trigger faults. */
+/** Finds the steps of a membership change, which can trigger faults. */
 
 import type { Configurations } from "../../../src/raft/core/membership.ts";
 import type { Configuration, LogIndex } from "../../../src/raft/core/types.ts";

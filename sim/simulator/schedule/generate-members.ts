@@ -1,5 +1,5 @@
 /**
- * Draws changes of the members, and faults at their steps. Random times rarely hit these steps, so the faults wait for them.
+ * Draws membership changes, and faults at their steps. Random times rarely hit these steps, so the faults wait for them.
  */
 
 import type { FaultContext } from "./patterns.ts";

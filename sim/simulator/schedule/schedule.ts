@@ -327,7 +327,7 @@ export const TRIGGER_EVENTS = [
 ] as const;
 
 /**
- * Steps of a change of the members: new members begin to receive the log, a joint configuration is appended or committed, the
+ * Steps of a membership change: new members begin to receive the log, a joint configuration is appended or committed, the
  * final configuration is appended or committed, and a member gets its first entry.
  */
 export const MEMBER_EVENTS = [

@@ -51,7 +51,7 @@ function moveText({ id, isLeader, writes }: Server, move: Move): string {
     case "changeMembers":
       return `${id} is asked to change the members`;
     case "cancelChange":
-      return `${id} is asked to cancel the change of the members`;
+      return `${id} is asked to cancel the membership change`;
     case "write":
       return `the oldest write of ${id} completes`;
     case "crash": {

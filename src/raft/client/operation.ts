@@ -169,7 +169,7 @@ export class Operation implements QueueTimeout {
   hasPlace = false;
   /** The id of the request while it waits on the node. Otherwise `undefined`. */
   waitingId: number | undefined = undefined;
-  /** Explains why a change of the members has not ended yet. `undefined` if the last answer did not say so. */
+  /** Explains why a membership change has not ended yet. `undefined` if the last answer did not say so. */
   waitingFor: string | undefined = undefined;
   signal: AbortSignal | undefined = undefined;
   readonly #accept: AcceptInCall<unknown>;

@@ -302,7 +302,7 @@ export class Members {
   }
 }
 
-/** Describes a change of the members for an operator, for example `add n4, remove n3`. */
+/** Describes a membership change for an operator, for example `add n4, remove n3`. */
 export function describeChange({ add, remove }: MembershipChange): string {
   if (add.length + remove.length === 0) return "update the addresses";
   return [
@@ -313,7 +313,7 @@ export function describeChange({ add, remove }: MembershipChange): string {
   ].join(", ");
 }
 
-/** Explains to an operator why a change of the members does not go on. */
+/** Explains to an operator why a membership change does not go on. */
 export function describeObstacle(obstacle: Obstacle): string {
   switch (obstacle.type) {
     case "commit":

@@ -57,7 +57,7 @@ export interface Configuration {
   readonly removed?: readonly NodeId[];
 }
 
-/** A change of the members (thesis, chapter 4). Any number of members can be added and removed in one change. */
+/** A membership change (thesis, chapter 4). Any number of members can be added and removed in one change. */
 export interface MembershipChange {
   /** The members to add, and existing members that change from learner to voter or from voter to learner. */
   readonly add: readonly { readonly member: Member; readonly learner: boolean }[];
@@ -66,7 +66,7 @@ export interface MembershipChange {
   readonly isAutomatic?: boolean | undefined;
 }
 
-/** A change of the members, and whether it is pending, done or cancelled. */
+/** A membership change, and whether it is pending, done or cancelled. */
 export interface RequestedChange extends MembershipChange {
   readonly state: "pending" | "done" | "cancelled";
 }
@@ -105,7 +105,7 @@ export interface NoOpEntry extends EntryHeader {
   readonly kind: "no-op";
 }
 
-/** A change of the membership. It takes effect when it is appended, not when it is committed (section 6). */
+/** A membership change. It takes effect when it is appended, not when it is committed (section 6). */
 export interface ConfigurationEntry extends EntryHeader {
   readonly kind: "configuration";
   readonly configuration: Configuration;

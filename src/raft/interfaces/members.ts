@@ -53,7 +53,7 @@ export interface MemberChange {
   readonly remove?: readonly string[] | undefined;
 }
 
-/** Result of a change of the members. */
+/** Result of a membership change. */
 export interface MembersChanged {
   /** Log index of the new configuration. */
   readonly index: LogIndex;

@@ -352,7 +352,7 @@ export class Membership {
       case "transferring":
         return refusalError(answer, this.#driver.leaderHint);
       case "no change":
-        return rejection("RAFT_INVALID_OPTION", "no change of the members is in progress");
+        return rejection("RAFT_INVALID_OPTION", "no membership change is in progress");
       case "no voters":
         return rejection("RAFT_CHANGE_UNSAFE", "no voter would be left: keep or add at least one");
       case "contradiction":

@@ -182,7 +182,7 @@ function privilegeOfMemberRequest(request: MemberRequest): Privilege | undefined
     case "change":
       return { role, action: "change the members", details: `: ${quoted(request.change)}` };
     case "cancel":
-      return { role, action: "cancel a change of the members", ...LOGGED };
+      return { role, action: "cancel a membership change", ...LOGGED };
     case "bootstrap":
       return { role, action: "bootstrap a cluster", ...LOGGED };
     case "restore":

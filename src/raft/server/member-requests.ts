@@ -19,7 +19,7 @@ export interface MemberHost {
     change: MemberChange,
     options: { signal: AbortSignal; repeated: boolean },
   ): Promise<MembersChanged>;
-  /** Cancels the change of the members, like `RaftNode.cancelMemberChange`. */
+  /** Cancels the membership change, like `RaftNode.cancelMemberChange`. */
   cancelMemberChange(options: { signal: AbortSignal }): Promise<MembersChanged>;
   /** Bootstraps a cluster, like `RaftNode.bootstrap`. */
   bootstrap(options: { signal: AbortSignal; backup?: FirstState }): Promise<void>;

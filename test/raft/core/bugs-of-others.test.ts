@@ -1,5 +1,5 @@
 /**
- * Sequences of events during changes of the members that broke other implementations of Raft. The end of `RULES.md` lists them
+ * Sequences of events during membership changes that broke other implementations of Raft. The end of `RULES.md` lists them
  * all, also those that other files test.
  */
 

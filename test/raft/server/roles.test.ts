@@ -539,14 +539,14 @@ test("an application sees the members and the leader, but no diagnostics", async
   expect(ready?.type === "done" && membersFrom(ready.value)).toEqual(visible);
 });
 
-test("the log names the operator of each change of the members, backup and report", async () => {
+test("the log names the operator of each membership change, backup and report", async () => {
   const world = await World.start();
   for (const [, attempt] of [...REQUESTS.members, ...REQUESTS.backup, ...REQUESTS.diagnose])
     await world.send(ann, attempt);
   expect(world.log.map((line) => line.replace('the operator "ann" at 10.0.0.9:4711 ', ""))).toEqual(
     [
       "asks to change the members: { remove: [ 'n1' ] }",
-      "asks to cancel a change of the members",
+      "asks to cancel a membership change",
       "asks to bootstrap a cluster",
       "asks to bootstrap a cluster from a backup",
       "asks to transfer the leadership to 'n2'",

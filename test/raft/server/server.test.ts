@@ -49,7 +49,7 @@ class World {
   readonly listeners: (() => void)[] = [];
   readonly changes: unknown[] = [];
   status = statusWith("n1:1");
-  /** Carries out changes of the members. */
+  /** Carries out membership changes. */
   change = (change: unknown, _signal: AbortSignal): Promise<MembersChanged> => {
     this.changes.push(change);
     return Promise.resolve({ index: 7, members: this.status.members });
@@ -749,7 +749,7 @@ describe("members", () => {
     expect(world.listeners).toHaveLength(1);
   });
 
-  test("a change of the members is answered with its log index and the new members", async () => {
+  test("a membership change is answered with its log index and the new members", async () => {
     const world = new World();
     world.receive(
       membersRequest(1, "change", { remove: ["n2"] }, false),

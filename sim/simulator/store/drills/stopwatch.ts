@@ -229,7 +229,7 @@ const DRILLS: Readonly<Record<DrillName, Drill>> = {
   },
   // No document promises this time. The limit only shows that no call hangs.
   administration: {
-    subject: "the duration of three changes of the members and two backups",
+    subject: "the duration of three membership changes and two backups",
     maxMs: 2000,
     rounds: 1,
     measure: administer,

@@ -1,6 +1,6 @@
 /**
- * The plan of a leader whose cluster finds its instances by itself: a pure function from what the leader sees to its next change of the
- * members. Safety never depends on it, because each change needs the old majority (section 6).
+ * The plan of a leader whose cluster finds its instances by itself: a pure function from what the leader sees to its next membership
+ * change. Safety never depends on it, because each change needs the old majority (section 6).
  *
  * Removing a dead voter and adding another one later would be simpler, but the cluster would be smaller in between, and could shrink until
  * one failure ends it. So a voter is only ever swapped, and keeps its place while it has no successor. The exception is `shrink`.

@@ -1,4 +1,4 @@
-/** Changes of the members of a running cluster. */
+/** Membership changes of a running cluster. */
 
 import { expect, test } from "vitest";
 import type { RaftError } from "../../../../src/raft/errors.ts";

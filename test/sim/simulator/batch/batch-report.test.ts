@@ -70,7 +70,7 @@ test("the summary groups the faults, counts each guarantee of the README, and na
   );
   expect(text).toContain("faults    150 network faults, 50 disk faults\n");
   expect(text).toMatch(/An acknowledged write is durable +1,500 committed commands/);
-  expect(text).toMatch(/missed .*clock faults.*changes of the members/s);
+  expect(text).toMatch(/missed .*clock faults.*membership changes/s);
 });
 
 test("the summary counts the seeds that have used each excuse", () => {
@@ -87,7 +87,7 @@ test("the summary uses the singular for a count of one", () => {
   const text = reportWithout([], { profile: "default", runs: 1 }).text();
 
   expect(text).toContain("3 network faults, 1 disk fault\n");
-  expect(text).toContain("1 change of the members");
+  expect(text).toContain("1 membership change");
 });
 
 test("a batch in which nothing has happened does not say that all properties held", () => {

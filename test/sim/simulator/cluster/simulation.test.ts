@@ -11,7 +11,7 @@ import type { TraceEvent } from "../../../../sim/simulator/engine/trace.ts";
 const SHORT = { durationMs: 1500 };
 
 describe("runs without violations", () => {
-  // Rule 86: `member-changes-end` checks at the end of each run that no change of the members stays half done.
+  // Rule 86: `member-changes-end` checks at the end of each run that no membership change stays half done.
   const others = PROFILES.filter((each) => each !== "default" && each !== "stopwatch");
   // These seeds have few calls, but many faults. With the last two, clients also send random commands.
   describe.each([
