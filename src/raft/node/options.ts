@@ -104,7 +104,7 @@ export interface MemberOptions<
   readonly zone?: string | undefined;
   /**
    * With `discover`: whether the platform deletes the disk with the instance. If most voters then leave without successors, they hand their
-   * votes to the instances that stay, even to a single one. Do not set it for lasting disks, because a restart could then depend on that one
+   * votes to the instances that stay, even to a single one. Do not set it for persistent disks, because a restart could then depend on that one
    * disk. Default `false`.
    */
   readonly ephemeralDisk?: boolean | undefined;

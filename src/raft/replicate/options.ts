@@ -59,7 +59,7 @@ export interface ServiceOptions
   readonly zone?: string | undefined;
   /**
    * With `discover`: whether the platform deletes the data folder with the instance. The cluster then survives a scale-down to one instance,
-   * and successors that come after the grace period. Do not set it for lasting volumes. Default: `QUORATE_EPHEMERAL_DISK`, which is `true` or
+   * and successors that come after the grace period. Do not set it for persistent volumes. Default: `QUORATE_EPHEMERAL_DISK`, which is `true` or
    * `false`, or else `false`.
    */
   readonly ephemeralDisk?: boolean | undefined;

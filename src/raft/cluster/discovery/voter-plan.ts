@@ -162,7 +162,7 @@ function replaceVoters(view: View): PlanStep | undefined {
 
 /**
  * Gives all votes to the instances that stay, if a majority of the voters is leaving and will lose its disks. They may be too few to serve
- * clients (`availability.ts`), but they can add the next instances. With lasting disks, this would make a restart depend on one particular
+ * clients (`availability.ts`), but they can add the next instances. With persistent disks, this would make a restart depend on one particular
  * disk.
  */
 function shrink(view: View): PlanStep | undefined {
