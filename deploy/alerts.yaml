@@ -156,8 +156,8 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'Calls meet rows that do not fit their schema. "quorate release check" names them.'
-          guide: docs/guides/schema-changes.md#when-a-row-does-not-fit
+          summary: 'Calls meet invalid rows. "quorate release check" names them.'
+          guide: docs/guides/schema-changes.md#invalid-rows
       - alert: QuorateIndexConflicts
         expr: quorate_index_conflicts > 0
         for: 5m

@@ -89,7 +89,7 @@ const nameRule = must("a text of 1 to 512 characters", (name) => isKey(name) && 
 /**
  * A typed view of the keys that begin with `NAME/`. The methods work as in `Client`, but keys in arguments and results omit this prefix.
  * If the table has a schema, a write stores the schema's output, and an invalid write rejects with `RAFT_INVALID_COMMAND` and `issues`.
- * `Input` is the type that the schema accepts. Reads return the schema's output. They log a row that does not fit, and return it as it is stored.
+ * `Input` is the type that the schema accepts. Reads return the schema's output. They log an invalid row, and return it as it is stored.
  */
 export class Table<Value, Input = Value> {
   readonly name: string;

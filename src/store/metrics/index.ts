@@ -29,7 +29,7 @@ export const Metrics: typeof RaftMetrics = class extends RaftMetrics {
   readonly #invalid = new Metric(
     "counter",
     "quorate_invalid_row_reads_total",
-    "Reads of stored rows that do not fit their schema.",
+    "Reads of invalid rows, which do not fit their schema.",
   );
   readonly #twoPhase = new Metric(
     "counter",

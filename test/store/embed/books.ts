@@ -87,14 +87,14 @@ export function libraryIn(place: string) {
         await second;
         return place;
       },
-      /** Meets a row that does not fit, and then reads 50 MB in the caller. */
+      /** Meets an invalid row, and then reads 50 MB in the caller. */
       greedy({ books }) {
         books.get("bad");
         if (place !== "caller") return place;
         for (let n = 0; n < 100; n += 1) if (books.get("large") !== undefined) greed.rows += 1;
         return place;
       },
-      /** Has a bug that only the row that does not fit shows. */
+      /** Has a bug that only the invalid row shows. */
       buggy: ({ books }) => books.get("bad")?.copies.toFixed(),
       tenantNow: ({ books }) => ({
         place,

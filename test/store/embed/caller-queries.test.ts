@@ -99,7 +99,7 @@ test("store rule 400: a query has the same answers and errors as on a member", a
     expect(await shown(db, kind)).toBe(await shown(remote, kind));
 });
 
-test("store rule 400: the member counts the queries of the caller, and logs and counts a row that does not fit", async () => {
+test("store rule 400: the member counts the queries of the caller, and logs and counts an invalid row", async () => {
   const logger = new Lines();
   const db = await open({ logger });
   await db.put("library/books/bad", { shelf: "a" });

@@ -80,7 +80,7 @@ interface Query extends Asked, Task {
 interface Surroundings extends Pick<Runner, "clock" | "timeLimit" | "bounds"> {
   readonly logger: Logger;
   /**
-   * Only set in the thread of a caller. There, a result is copied instead of encoded, and a row that does not fit its schema ends the query.
+   * Only set in the thread of a caller. There, a result is copied instead of encoded, and an invalid row ends the query.
    * The function marks an error, so that it does not end the process if a query has not awaited its promise yet.
    */
   readonly survivable?: (error: Error) => Error;

@@ -147,7 +147,7 @@ async function ids(sessions: SessionStore): Promise<string[]> {
 export const schemas: Tour = async ({ store }, name) => {
   const amounts = store.table(name, AMOUNT);
   await store.table(name).put("a", -1);
-  expect("a row that does not fit its schema", (await amounts.get("a")).value, -1);
+  expect("an invalid row", (await amounts.get("a")).value, -1);
   const reading = store.transaction((tx) => tx.table(amounts).get("a"));
   await failureOf("a transaction with that row", reading, "RAFT_VERSION_MISMATCH");
   const { status } = await amounts.compareAndSet("a", { type: "value", value: -1 }, 2);
