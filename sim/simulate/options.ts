@@ -270,7 +270,7 @@ export interface SimulationSummary {
   readonly restarts: number;
   readonly snapshotsTaken: number;
   readonly snapshotsInstalled: number;
-  /** Hash of all events. It is the same on every computer, as long as the code and the options stay the same. */
+  /** Hash of all events. It is the same on every host, as long as the code and the options stay the same. */
   readonly hash: string;
 }
 

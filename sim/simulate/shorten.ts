@@ -1,4 +1,4 @@
-/** Searches for a shorter run with the same violation. The number of runs limits the search, so the result is the same on every computer. */
+/** Searches for a shorter run with the same violation. The number of runs limits the search, so the result is the same on every host. */
 
 import type { Violation } from "../simulator/engine/trace.ts";
 import { isOfSameKind, shrink } from "../simulator/report/shrink.ts";

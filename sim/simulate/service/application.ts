@@ -130,7 +130,7 @@ export class JobsApplication implements Application {
     return { ...member, release: isNew ? "new" : "old" };
   }
 
-  /** With the usual time limit, a run would depend on the speed of the computer. */
+  /** With the usual time limit, a run would depend on the speed of the host. */
   #runCommands(run: () => void): void {
     try {
       runWithTimeLimit(run, ENDLESS_MS);
