@@ -198,5 +198,5 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "A decided transaction still waits for {{ $labels.source }}."
+          summary: "A decided transaction still waits for {{ $labels.participant }}."
           guide: docs/guides/two-phase-failures.md#see-what-is-unfinished

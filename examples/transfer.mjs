@@ -4,14 +4,14 @@
 
 import { Pool } from "pg";
 import { connect, isRaftError } from "quorate";
-import { postgresSource, twoPhase } from "quorate/integrations";
+import { postgresParticipant, twoPhase } from "quorate/integrations";
 
 const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
 const db = connect(process.env.QUORATE_ENDPOINTS ?? local);
 const east = new Pool({ connectionString: process.env.EAST, connectionTimeoutMillis: 5_000 });
 const west = new Pool({ connectionString: process.env.WEST, connectionTimeoutMillis: 5_000 });
 
-const transfers = twoPhase(db, "transfers", { east: postgresSource(east), west: postgresSource(west) });
+const transfers = twoPhase(db, "transfers", { east: postgresParticipant(east), west: postgresParticipant(west) });
 const recovery = transfers.recover();                            // in every process; it ends with the client
 
 const ADD = "update accounts set cents = cents + $1 where owner = $2";

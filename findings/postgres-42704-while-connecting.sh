@@ -4,7 +4,7 @@
 #
 # Expected: for this statement, 42704 (undefined_object) means that no prepared transaction has the name.
 # Reason: the server also refuses a connection with 42704 if it does not know one of its settings, here one that PostgreSQL 17 has added.
-# `pool.query` connects first, and rejects with either error. `postgresSource` connects and queries in separate steps.
+# `pool.query` connects first, and rejects with either error. `postgresParticipant` connects and queries in separate steps.
 #
 # Output:
 #   unknown transaction: 42704 ERROR

@@ -27,7 +27,7 @@ import { memoryTables } from "../../src/raft/tables/memory.ts";
 import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { createToken } from "../../src/raft/transport/tokens.ts";
 import { version as currentVersion } from "../../src/raft/util/environment.ts";
-import { FakeSource } from "../store/support/fake-source.ts";
+import { FakeParticipant } from "../store/support/fake-participant.ts";
 import { ManualClock } from "../support/manual-clock.ts";
 import { closeAll, TestNode } from "../raft/transport/fixtures.ts";
 import { answerTo, captureHandshakes, fieldsIn, stableFieldsIn, withServer } from "./handshakes.ts";
@@ -230,11 +230,11 @@ describe.each(versions)("the recording of %s", (version) => {
         flight: "booked",
       });
 
-      const sources = { orders: new FakeSource(), stock: new FakeSource() };
-      sources.stock.changes.set(ids.twoPhase, ["item"]);
+      const participants = { orders: new FakeParticipant(), stock: new FakeParticipant() };
+      participants.stock.changes.set(ids.twoPhase, ["item"]);
       expect(await listTwoPhase(client)).toMatchObject([{ id: ids.twoPhase, pending: ["stock"] }]);
-      void twoPhase(client, "shop", sources).recover();
-      await expect.poll(() => sources.stock.rows).toEqual(["item"]);
+      void twoPhase(client, "shop", participants).recover();
+      await expect.poll(() => participants.stock.rows).toEqual(["item"]);
     },
   );
 });

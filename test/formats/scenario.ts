@@ -8,7 +8,7 @@ import { workflow } from "../../src/store/client/jobs/workflow.ts";
 import type { StoreCommand } from "../../src/store/protocol/commands.ts";
 import type { JobEnd } from "../../src/store/protocol/jobs.ts";
 import { releaseOf } from "../../src/store/protocol/releases.ts";
-import { FakeSource, hang, refuse } from "../store/support/fake-source.ts";
+import { FakeParticipant, hang, refuse } from "../store/support/fake-participant.ts";
 import { RECORDED_AT, seats } from "./recording.ts";
 import type { Recording } from "./recording.ts";
 import { twoPhase } from "../../src/store/two-phase/index.ts";
@@ -331,11 +331,11 @@ async function beginWorkflow(client: Client): Promise<string> {
   return key;
 }
 
-/** Returns the id of a transaction that is decided, and that one source has not committed. */
+/** Returns the id of a transaction that is decided, and that one participant has not committed. */
 async function beginTwoPhase(client: Client): Promise<string> {
-  const sources = { orders: new FakeSource(), stock: new FakeSource() };
-  sources.stock.before.commit = refuse;
-  const { id } = await twoPhase(client, "shop", sources).run(async (tx) => {
+  const participants = { orders: new FakeParticipant(), stock: new FakeParticipant() };
+  participants.stock.before.commit = refuse;
+  const { id } = await twoPhase(client, "shop", participants).run(async (tx) => {
     await tx.prepare("orders", async (rows) => rows.push("order"));
     await tx.prepare("stock", async (rows) => rows.push("item"));
   });

@@ -73,14 +73,14 @@ export function failureToleranceMetric(failureTolerance: number): string {
 const MAX_TRANSACTIONS = 10_000;
 
 /**
- * Maximum total size of the records that are read. This limit and `MAX_SOURCES` are needed because applications can write any number of
+ * Maximum total size of the records that are read. This limit and `MAX_PARTICIPANTS` are needed because applications can write any number of
  * records.
  */
 const MAX_BYTES = 8 * 2 ** 20;
-const MAX_SOURCES = 1000;
+const MAX_PARTICIPANTS = 1000;
 
 /**
- * Returns the number of transactions of `twoPhase` that are decided but not finished, up to 10,000, and the sources that they wait for. The
+ * Returns the number of transactions of `twoPhase` that are decided but not finished, up to 10,000, and the participants that they wait for. The
  * result has the text format of Prometheus: append it to `Metrics.text()`. `member` must run `kvStore`. Members other than the leader
  * return an empty string. Rejects like `RaftNode.read`. Frequent calls share their results, like those of `queueMetrics`.
  */
@@ -102,12 +102,12 @@ export async function readTwoPhaseMetrics(member: StoreMember): Promise<string> 
   const unfinished = new Metric(
     "gauge",
     "quorate_two_phase_unfinished",
-    "Transactions that are decided, but not yet committed in all of their sources.",
+    "Transactions that are decided, but not yet committed in all of their participants.",
   );
   const oldest = new Metric(
     "gauge",
     "quorate_two_phase_oldest_timestamp_seconds",
-    "Time of the oldest decision that waits for a source, in seconds since 1970.",
+    "Time of the oldest decision that waits for a participant, in seconds since 1970.",
   );
   unfinished.set({}, all.length);
   const oldestFirst = all
@@ -115,11 +115,11 @@ export async function readTwoPhaseMetrics(member: StoreMember): Promise<string> 
     .toSorted((a, b) => a.decidedAt - b.decidedAt);
   const reported = new Set<string>();
   for (const { name, pending, decidedAt } of oldestFirst) {
-    for (const source of pending) {
-      const pair = `${name}\0${source}`;
-      if (reported.size === MAX_SOURCES || reported.has(pair)) continue;
+    for (const participant of pending) {
+      const pair = `${name}\0${participant}`;
+      if (reported.size === MAX_PARTICIPANTS || reported.has(pair)) continue;
       reported.add(pair);
-      oldest.set({ name, source }, decidedAt / 1000);
+      oldest.set({ name, participant }, decidedAt / 1000);
     }
   }
   return `${unfinished.toString()}${oldest.toString()}`;

@@ -18,15 +18,15 @@ declare module "../../raft/util/diagnostics-channels.ts" {
       readonly counts: readonly Readonly<CallCount>[];
     };
     /**
-     * An event of a two-phase commit. `"committed"` and `"aborted"`: recovery has finished a change in a source. `"failed"`: a call made by
-     * recovery or by `run` has failed. In each round, recovery also reports the changes that it must leave prepared. `"unknown-source"`: this
-     * process lacks the source. `"foreign"`: this cluster never had the change's record, or lost it in a rollback.
+     * An event of a two-phase commit. `"committed"` and `"aborted"`: recovery has finished a change in a participant. `"failed"`: a call made by
+     * recovery or by `run` has failed. In each round, recovery also reports the changes that it must leave prepared. `"unknown-participant"`: this
+     * process lacks the participant. `"foreign"`: this cluster never had the change's record, or lost it in a rollback.
      */
     readonly "quorate:two-phase": {
-      readonly type: "committed" | "aborted" | "failed" | "unknown-source" | "foreign";
+      readonly type: "committed" | "aborted" | "failed" | "unknown-participant" | "foreign";
       /** The name that was passed to `twoPhase`. */
       readonly name: string;
-      readonly source?: string | undefined;
+      readonly participant?: string | undefined;
       /** The id of the transaction. */
       readonly id?: string | undefined;
       readonly message: string;

@@ -11,7 +11,7 @@ import type { Rules } from "../../raft/util/check-options.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import type { ClientLeases } from "../client/leases.ts";
 import type { Decided, Records } from "./records.ts";
-import type { TwoPhaseSource } from "./source.ts";
+import type { TwoPhaseParticipant } from "./participant.ts";
 import { warningEvery } from "../../raft/util/logging.ts";
 
 /** Options for `recover`. */
@@ -37,14 +37,14 @@ const ORIGINS = {
 
 type Event = MonitoringEvents["quorate:two-phase"];
 
-/** The source and the transaction that an event is about. */
-type Subject = Pick<Event, "source" | "id">;
+/** The participant and the transaction that an event is about. */
+type Subject = Pick<Event, "participant" | "id">;
 
 /** One call of `recover`. */
 export class Recovery {
   readonly #leases: ClientLeases;
   readonly #records: Records;
-  readonly #sources: ReadonlyMap<string, TwoPhaseSource>;
+  readonly #participants: ReadonlyMap<string, TwoPhaseParticipant>;
   readonly #intervalMs: number;
   readonly #scope: Scope;
   readonly #log: (text: string) => void;
@@ -53,23 +53,23 @@ export class Recovery {
   constructor(
     leases: ClientLeases,
     records: Records,
-    sources: ReadonlyMap<string, TwoPhaseSource>,
+    participants: ReadonlyMap<string, TwoPhaseParticipant>,
     options: RecoverOptions,
   ) {
     checkOptions(options, rules);
     this.#leases = leases;
     this.#log = warningEvery(WARN_AGAIN_MS, leases.settings);
     this.#records = records;
-    this.#sources = sources;
+    this.#participants = participants;
     this.#intervalMs = options.intervalMs ?? 2000;
     this.#scope = leases.scopeOf({ signal: options.signal });
   }
 
-  /** Runs all recovery tasks until recovery is stopped. Each task has its own loop, so a source that hangs does not delay other sources. */
+  /** Runs all recovery tasks until recovery is stopped. Each task has its own loop, so a participant that hangs does not delay other participants. */
   async run(): Promise<void> {
-    const tasks = [...this.#sources].flatMap(([name, source]) => [
-      () => this.#commitDecided(name, source),
-      () => this.#abortAbandoned(name, source),
+    const tasks = [...this.#participants].flatMap(([name, participant]) => [
+      () => this.#commitDecided(name, participant),
+      () => this.#abortAbandoned(name, participant),
     ]);
     tasks.push(() => this.#checkDecided());
     await Promise.all(tasks.map((task) => this.#repeat(task)));
@@ -83,12 +83,12 @@ export class Recovery {
     }
   }
 
-  async #commitDecided(name: string, source: TwoPhaseSource): Promise<void> {
+  async #commitDecided(name: string, participant: TwoPhaseParticipant): Promise<void> {
     const options = { signal: this.#scope.signal };
     for (const decided of await this.#records.decided(options)) {
       const { id, pending } = decided.decision;
       if (this.#records.isInDoubt(decided)) continue;
-      if (!pending.includes(name) || !(await this.#end("commit", name, source, id))) continue;
+      if (!pending.includes(name) || !(await this.#end("commit", name, participant, id))) continue;
       // On a full disk this fails for each record, and must not keep the other changes locked.
       await this.#records
         .confirm(decided, [name], options)
@@ -97,22 +97,22 @@ export class Recovery {
   }
 
   /**
-   * Aborts the prepared changes that have no record. Lists them in the source, because a `prepare` can arrive after its record is gone.
+   * Aborts the prepared changes that have no record. Lists them in the participant, because a `prepare` can arrive after its record is gone.
    * Reads the records after that, so that a transaction that has just begun is not mistaken for an abandoned one.
    */
-  async #abortAbandoned(name: string, source: TwoPhaseSource): Promise<void> {
+  async #abortAbandoned(name: string, participant: TwoPhaseParticipant): Promise<void> {
     const options = { signal: this.#scope.signal };
-    const prepared = await this.#prepared(name, source);
+    const prepared = await this.#prepared(name, participant);
     if (prepared === undefined || prepared.length === 0) return;
     const { ids, timeline } = await this.#records.missing(prepared, options);
     if (ids.length === 0) return;
     // Most of these transactions have simply finished in the meantime, and must not be reported.
-    const left = new Set(await this.#prepared(name, source));
+    const left = new Set(await this.#prepared(name, participant));
     for (const id of ids.filter((each) => left.has(each))) {
       const origin = await this.#records.originOf(id, timeline, options);
       if (origin === undefined) return;
-      if (origin === "here") await this.#end("abort", name, source, id);
-      else this.#reportForeign(name, source, id, ORIGINS[origin]);
+      if (origin === "here") await this.#end("abort", name, participant, id);
+      else this.#reportForeign(name, participant, id, ORIGINS[origin]);
     }
   }
 
@@ -124,76 +124,88 @@ export class Recovery {
         await this.#examine(decided).catch((error: unknown) =>
           this.#fail({ id }, `cannot update the record of ${id}`, error),
         );
-      for (const source of pending.filter((name) => !this.#sources.has(name))) {
-        const text = `cannot commit ${id}, because this process has no source ${format(source)}`;
-        this.#warn("unknown-source", { source, id }, `${text}: run recover in one that has it`);
+      for (const participant of pending.filter((name) => !this.#participants.has(name))) {
+        const text = `cannot commit ${id}, because this process has no participant ${format(participant)}`;
+        this.#warn(
+          "unknown-participant",
+          { participant, id },
+          `${text}: run recover in one that has it`,
+        );
       }
     }
   }
 
   /**
-   * Adopts a decision of a former cluster if the change is still prepared in all sources or in none. Otherwise warns, because only an
+   * Adopts a decision of a former cluster if the change is still prepared in all participants or in none. Otherwise warns, because only an
    * operator can tell how the transaction ended.
    */
   async #examine(decided: Decided): Promise<void> {
-    const { id, sources } = decided.decision;
-    const holders: (readonly [string, TwoPhaseSource])[] = [];
-    for (const name of sources) {
-      const source = this.#sources.get(name);
-      const ids = source && (await this.#prepared(name, source));
-      if (source === undefined || ids === undefined) return;
-      if (ids.includes(id)) holders.push([name, source]);
+    const { id, participants } = decided.decision;
+    const holders: (readonly [string, TwoPhaseParticipant])[] = [];
+    for (const name of participants) {
+      const participant = this.#participants.get(name);
+      const ids = participant && (await this.#prepared(name, participant));
+      if (participant === undefined || ids === undefined) return;
+      if (ids.includes(id)) holders.push([name, participant]);
     }
     const options = { signal: this.#scope.signal };
-    if (holders.length === 0 || holders.length === sources.length)
+    if (holders.length === 0 || holders.length === participants.length)
       return this.#records.adopt(decided, options);
     // Another process may have adopted it meanwhile.
     const current = await this.#records.decided(options);
     if (!current.some(({ index }) => index === decided.index)) return;
-    for (const [name, source] of holders)
-      this.#reportForeign(name, source, id, ORIGINS["other-cluster"]);
+    for (const [name, participant] of holders)
+      this.#reportForeign(name, participant, id, ORIGINS["other-cluster"]);
   }
 
-  #reportForeign(name: string, source: TwoPhaseSource, id: string, origin: string): void {
+  #reportForeign(name: string, participant: TwoPhaseParticipant, id: string, origin: string): void {
     const commands =
-      source.manualCommands?.(id) ?? `source.commit("${id}") or source.abort("${id}")`;
+      participant.manualCommands?.(id) ??
+      `participant.commit("${id}") or participant.abort("${id}")`;
     const text =
-      `leaves ${id} prepared in the source ${format(name)}, because its decision is not known. It was begun in ${origin}. ` +
-      `If no cluster will finish it, commit it if another source has committed it, and otherwise abort it in all sources: ${commands}`;
-    this.#warn("foreign", { source: name, id }, text);
+      `leaves ${id} prepared in the participant ${format(name)}, because its decision is not known. It was begun in ${origin}. ` +
+      `If no cluster will finish it, commit it if another participant has committed it, and otherwise abort it in all participants: ${commands}`;
+    this.#warn("foreign", { participant: name, id }, text);
   }
 
-  /** Returns the prepared ids with this name, or `undefined` if the source fails. */
-  async #prepared(name: string, source: TwoPhaseSource): Promise<readonly string[] | undefined> {
+  /** Returns the prepared ids with this name, or `undefined` if the participant fails. */
+  async #prepared(
+    name: string,
+    participant: TwoPhaseParticipant,
+  ): Promise<readonly string[] | undefined> {
     try {
-      const ids = await this.#call((signal) => source.prepared(signal));
+      const ids = await this.#call((signal) => participant.prepared(signal));
       return ids.filter((id) => this.#records.hasName(id));
     } catch (error) {
-      this.#fail({ source: name }, `cannot list the changes in the source ${format(name)}`, error);
+      this.#fail(
+        { participant: name },
+        `cannot list the changes in the participant ${format(name)}`,
+        error,
+      );
       return undefined;
     }
   }
 
-  /** Commits or aborts a change in a source. Returns whether the source has confirmed this. */
+  /** Commits or aborts a change in a participant. Returns whether the participant has confirmed this. */
   async #end(
     end: "commit" | "abort",
     name: string,
-    source: TwoPhaseSource,
+    participant: TwoPhaseParticipant,
     id: string,
   ): Promise<boolean> {
-    const what = `${id} in the source ${format(name)}`;
+    const what = `${id} in the participant ${format(name)}`;
     try {
-      await this.#call((signal) => source[end](id, signal));
+      await this.#call((signal) => participant[end](id, signal));
     } catch (error) {
-      this.#fail({ source: name, id }, `cannot ${end} ${what}`, error);
+      this.#fail({ participant: name, id }, `cannot ${end} ${what}`, error);
       return false;
     }
     const type = end === "commit" ? "committed" : "aborted";
-    this.#publish(type, { source: name, id }, `has ${type} ${what}`);
+    this.#publish(type, { participant: name, id }, `has ${type} ${what}`);
     return true;
   }
 
-  /** Calls a source with the time limit of the client. */
+  /** Calls a participant with the time limit of the client. */
   async #call<Value>(call: (signal: AbortSignal) => Promise<Value>): Promise<Value> {
     const { clock, timeoutMs } = this.#leases.settings;
     this.#scope.signal.throwIfAborted();

@@ -1,5 +1,5 @@
 /**
- * The coordinator of two-phase commit. It writes a record, prepares the sources, decides in the store, and commits the sources. If it dies
+ * The coordinator of two-phase commit. It writes a record, prepares the participants, decides in the store, and commits the participants. If it dies
  * in between, the recovery of any process finishes its work. See docs/guides/two-phase.md.
  */
 
@@ -23,37 +23,38 @@ import type { ClientLeases } from "../client/leases.ts";
 import { CollectedWrites, type TransactionWrites } from "../client/transactions.ts";
 import { Records, type Begun, type Decided } from "./records.ts";
 import { Recovery, type RecoverOptions } from "./abandoned-transactions.ts";
-import type { TwoPhaseSource, TwoPhaseSources } from "./source.ts";
+import type { TwoPhaseParticipant, TwoPhaseParticipants } from "./participant.ts";
 import { partsOf, type Client } from "../client/client.ts";
 
-type ConnectionOf<Source> = Source extends TwoPhaseSource<infer Connection> ? Connection : never;
+type ConnectionOf<Participant> =
+  Participant extends TwoPhaseParticipant<infer Connection> ? Connection : never;
 
 /** The `tx` that `run` passes to your function. Writes to the store through `tx` take effect if the transaction commits. */
 export interface TwoPhaseTransaction<
-  Sources extends TwoPhaseSources = TwoPhaseSources,
+  Participants extends TwoPhaseParticipants = TwoPhaseParticipants,
 > extends TransactionWrites {
-  /** The unique id of the transaction. The sources prepare their changes under this id. */
+  /** The unique id of the transaction. The participants prepare their changes under this id. */
   readonly id: string;
   /** A signal that aborts if the transaction is abandoned before the commit decision, for example after a timeout. */
   readonly signal: AbortSignal;
   /**
-   * Runs `work` in a source and prepares its change. Resolves with the result of `work`. Call it at most once per source, and await it. If
+   * Runs `work` in a participant and prepares its change. Resolves with the result of `work`. Call it at most once per participant, and await it. If
    * `prepare` rejects, `run` also rejects, even if your function catches the error. Only the error from `run` has the transaction's
    * outcome.
    */
-  prepare<Name extends keyof Sources & string, Result>(
-    source: Name,
-    work: (connection: ConnectionOf<Sources[Name]>) => Result | Promise<Result>,
+  prepare<Name extends keyof Participants & string, Result>(
+    participant: Name,
+    work: (connection: ConnectionOf<Participants[Name]>) => Result | Promise<Result>,
   ): Promise<Result>;
 }
 
-/** The result of a transaction that the coordinator has decided to commit. The transaction takes effect in all of its sources. */
+/** The result of a transaction that the coordinator has decided to commit. The transaction takes effect in all of its participants. */
 export interface TwoPhaseResult<Value = unknown> {
-  /** The id of the transaction, under which the sources have prepared their changes. */
+  /** The id of the transaction, under which the participants have prepared their changes. */
   readonly id: string;
   /** The return value of the function that was passed to `run`. */
   readonly value: Value;
-  /** The sources that have not confirmed the commit, so the change may not be visible there yet. Recovery commits them. */
+  /** The participants that have not confirmed the commit, so the change may not be visible there yet. Recovery commits them. */
   readonly pending: readonly string[];
 }
 
@@ -62,21 +63,21 @@ export interface TwoPhaseResult<Value = unknown> {
  */
 const MIN_STEP_MS = 2000;
 
-const sourceRule = hasMethods("prepare", "commit", "abort", "prepared");
+const participantRule = hasMethods("prepare", "commit", "abort", "prepared");
 
 /** The parts that all transactions with one name share. */
 interface Shared {
   readonly leases: ClientLeases;
   readonly ids: JobIds;
   readonly records: Records;
-  readonly sources: ReadonlyMap<string, TwoPhaseSource>;
+  readonly participants: ReadonlyMap<string, TwoPhaseParticipant>;
 }
 
 /**
  * Returns a coordinator for transactions that change several databases together or not at all. See docs/guides/two-phase.md.
  *
  * ```ts
- * const orders = twoPhase(db, "orders", { accounts: postgresSource(pool1), stock: postgresSource(pool2) });
+ * const orders = twoPhase(db, "orders", { accounts: postgresParticipant(pool1), stock: postgresParticipant(pool2) });
  * void orders.recover({ signal: shutdown });              // in every process
  * await orders.run(async (tx) => {
  *   await tx.prepare("accounts", (sql) => sql.query("update accounts set cents = cents - 500 where id = 7"));
@@ -86,28 +87,34 @@ interface Shared {
  *
  * All names have 1 to 64 characters. Processes with the same `name` finish each other's transactions. Throws `RAFT_INVALID_OPTION`.
  */
-export function twoPhase<Sources extends TwoPhaseSources>(
+export function twoPhase<Participants extends TwoPhaseParticipants>(
   db: Client,
   name: string,
-  sources: Sources,
-): TwoPhase<Sources> {
+  participants: Participants,
+): TwoPhase<Participants> {
   const { calls, ids, leases } = partsOf(db);
   throwIfInvalid(identifier("the name of a two-phase commit", name));
-  const entries = isObject(sources) && !Array.isArray(sources) ? Object.entries(sources) : [];
+  const entries =
+    isObject(participants) && !Array.isArray(participants) ? Object.entries(participants) : [];
   if (entries.length === 0)
     throwIfInvalid([
-      `the sources must be an object like { orders: source }, not ${format(sources)}`,
+      `the participants must be an object like { orders: participant }, not ${format(participants)}`,
     ]);
-  for (const [key, source] of entries) {
-    throwIfInvalid(identifier("the name of a source", key));
-    throwIfInvalid(sourceRule(`the source ${format(key)}`, source));
+  for (const [key, participant] of entries) {
+    throwIfInvalid(identifier("the name of a participant", key));
+    throwIfInvalid(participantRule(`the participant ${format(key)}`, participant));
   }
   const records = new Records(leases.calls, calls, name);
-  return new TwoPhase({ leases, ids, records, sources: new Map(Object.entries(sources)) });
+  return new TwoPhase({
+    leases,
+    ids,
+    records,
+    participants: new Map(Object.entries(participants)),
+  });
 }
 
 /** Runs transactions that change several databases together or not at all. Create an instance with `twoPhase`. */
-export class TwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
+export class TwoPhase<Participants extends TwoPhaseParticipants = TwoPhaseParticipants> {
   readonly #shared: Shared;
 
   /** @internal */
@@ -120,17 +127,17 @@ export class TwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
    * and ignores `signal`.
    *
    * The function must return within `timeoutMs`. If this process dies, the changes keep their locks for up to that time. After the function
-   * returns, three steps follow: storing the decision, committing in the sources, and deleting the transaction's record. Each step gets the
+   * returns, three steps follow: storing the decision, committing in the participants, and deleting the transaction's record. Each step gets the
    * remaining time, but at least 2 seconds.
    *
    * If the `outcome` of an error is `"rejected"`, nothing is committed, now or later. If it is `"unknown"`, the cluster has not confirmed
    * that it stored the decision, and recovery commits all changes or none. The call rejects like a store transaction. If the function
-   * throws or a source fails to prepare, it rejects with `RAFT_NOT_PREPARED`, and the original error is the `cause`. This code has the
-   * outcome `"unknown"` only if a source may have committed its change by itself. Either the source has reported this, or it has begun its
+   * throws or a participant fails to prepare, it rejects with `RAFT_NOT_PREPARED`, and the original error is the `cause`. This code has the
+   * outcome `"unknown"` only if a participant may have committed its change by itself. Either the participant has reported this, or it has begun its
    * work and has not answered within 2 seconds after `tx.signal` aborted.
    */
   async run<Value>(
-    run: (tx: TwoPhaseTransaction<Sources>) => Value | Promise<Value>,
+    run: (tx: TwoPhaseTransaction<Participants>) => Value | Promise<Value>,
     options: CallOptions = {},
   ): Promise<TwoPhaseResult<Value>> {
     try {
@@ -149,8 +156,10 @@ export class TwoPhase<Sources extends TwoPhaseSources = TwoPhaseSources> {
    * `RAFT_INVALID_OPTION`.
    */
   recover(options: RecoverOptions = {}): Promise<void> {
-    const { leases, records, sources } = this.#shared;
-    return leases.calls.tracing.detach(() => new Recovery(leases, records, sources, options).run());
+    const { leases, records, participants } = this.#shared;
+    return leases.calls.tracing.detach(() =>
+      new Recovery(leases, records, participants, options).run(),
+    );
   }
 }
 
@@ -161,16 +170,16 @@ class Coordinator {
   readonly #timeoutMs: number;
   readonly #deadline: number;
   readonly #writes: CollectedWrites;
-  /** The sources whose `prepare` was called. `#preparing` has the names of the sources where that call is still running. */
-  readonly #used = new Map<string, TwoPhaseSource>();
+  /** The participants whose `prepare` was called. `#preparing` has the names of the participants where that call is still running. */
+  readonly #used = new Map<string, TwoPhaseParticipant>();
   readonly #preparing = new Set<string>();
-  /** The calls of `prepare` in the sources. Each resolves when the source has answered, which can be after the transaction was given up. */
+  /** The calls of `prepare` in the participants. Each resolves when the participant has answered, which can be after the transaction was given up. */
   readonly #answers: Promise<unknown>[] = [];
-  /** The names of the sources that have called their `work`, and have not answered yet. */
+  /** The names of the participants that have called their `work`, and have not answered yet. */
   readonly #working = new Set<string>();
   /** The first failure of a `prepare`. */
   #failure: RaftError | undefined;
-  /** The error to throw instead of any other error if a source may have committed by itself. */
+  /** The error to throw instead of any other error if a participant may have committed by itself. */
   #doubt: RaftError | undefined;
 
   constructor(shared: Shared, { signal, timeoutMs }: CallOptions) {
@@ -216,7 +225,7 @@ class Coordinator {
     }
   }
 
-  /** Calls the function. Resolves only if all sources that it has used are prepared. */
+  /** Calls the function. Resolves only if all participants that it has used are prepared. */
   async #prepareAll<Value>(
     id: string,
     run: (tx: TwoPhaseTransaction) => Value | Promise<Value>,
@@ -274,7 +283,7 @@ class Coordinator {
     try {
       scope.signal.throwIfAborted();
       throwIfInvalid(anyFunction("the second argument of tx.prepare", work));
-      const source = this.#use(name);
+      const participant = this.#use(name);
       let result: Awaited<Result> | undefined;
       const keepResult = async (connection: unknown) => {
         // The caller may already have been told that nothing is committed.
@@ -282,7 +291,8 @@ class Coordinator {
         this.#working.add(name);
         return (result = await work(connection));
       };
-      const answer = (async () => source.prepare(id, keepResult, scope.signal, this.#restMs(1)))();
+      const answer = (async () =>
+        participant.prepare(id, keepResult, scope.signal, this.#restMs(1)))();
       const recorded = answer.catch((cause: unknown) => {
         if (isRaftError(cause, "RAFT_NOT_PREPARED") && cause.outcome === "unknown")
           this.#recordDoubt(name, cause.message, cause);
@@ -292,7 +302,7 @@ class Coordinator {
       this.#preparing.delete(name);
       return result as Awaited<Result>;
     } catch (cause) {
-      const text = `the source ${format(name)} was not prepared: ${messageOf(cause)}`;
+      const text = `the participant ${format(name)} was not prepared: ${messageOf(cause)}`;
       this.#failure ??= notPrepared(text, cause);
       this.#preparing.delete(name);
       throw cause;
@@ -300,81 +310,95 @@ class Coordinator {
   }
 
   #recordDoubt(name: string, why: string, cause: RaftError): void {
-    const text = `the source ${format(name)} was not prepared: ${why}. Its change may be committed, but those of other sources are not`;
+    const text = `the participant ${format(name)} was not prepared: ${why}. Its change may be committed, but those of other participants are not`;
     this.#doubt ??= new RaftError("RAFT_NOT_PREPARED", text, { outcome: "unknown", cause });
   }
 
-  #use(name: string): TwoPhaseSource {
-    const { sources } = this.#shared;
-    const source = sources.get(name);
-    if (source === undefined) {
-      const text = `there is no such source, only ${[...sources.keys()].map(format).join(", ")}`;
+  #use(name: string): TwoPhaseParticipant {
+    const { participants } = this.#shared;
+    const participant = participants.get(name);
+    if (participant === undefined) {
+      const text = `there is no such participant, only ${[...participants.keys()].map(format).join(", ")}`;
       throw rejection("RAFT_INVALID_COMMAND", text);
     }
     if (this.#used.has(name)) {
-      const text = "a transaction can prepare a source only once: make all changes in one call";
+      const text =
+        "a transaction can prepare a participant only once: make all changes in one call";
       throw rejection("RAFT_INVALID_COMMAND", text);
     }
-    this.#used.set(name, source);
+    this.#used.set(name, participant);
     this.#preparing.add(name);
-    return source;
+    return participant;
   }
 
   #stillPreparing(): string {
-    return `the source ${[...this.#preparing].map(format).join(" and ")} is not prepared yet`;
+    return `the participant ${[...this.#preparing].map(format).join(" and ")} is not prepared yet`;
   }
 
   async #decide(begun: Begun): Promise<Decided> {
     const options = { signal: this.#signal, timeoutMs: this.#restMs(MIN_STEP_MS) };
-    const sources = [...this.#used.keys()];
+    const participants = [...this.#used.keys()];
     try {
-      return await this.#shared.records.decide(begun, sources, this.#writes.operations, options);
+      return await this.#shared.records.decide(
+        begun,
+        participants,
+        this.#writes.operations,
+        options,
+      );
     } catch (cause) {
       if (isRaftError(cause) && cause.outcome === "rejected") throw cause;
-      // Reading the record would not help: it is also missing if recovery has committed all sources.
+      // Reading the record would not help: it is also missing if recovery has committed all participants.
       const text = `the decision on the transaction ${begun.id} is unknown, and recovery will commit all of its changes or none`;
       const code = isRaftError(cause) ? cause.code : "RAFT_INTERNAL";
       throw new RaftError(code, `${text}: ${messageOf(cause)}`, { outcome: "unknown", cause });
     }
   }
 
-  /** Deletes the record and aborts all used sources. The transaction can no longer commit, so the aborts do not wait for the cluster. */
+  /** Deletes the record and aborts all used participants. The transaction can no longer commit, so the aborts do not wait for the cluster. */
   async #abort(begun: Begun, cause: RaftError): Promise<void> {
     const discarding = this.#shared.records
       .discard(begun, { timeoutMs: MIN_STEP_MS })
       .catch((error: unknown) => this.#report(begun.id, undefined, "delete the record", error));
-    // A source that was interrupted may still report that it has committed.
+    // A participant that was interrupted may still report that it has committed.
     const timeout = new Scope(this.#shared.leases.settings.clock).endAfter(MIN_STEP_MS);
     const answered = Promise.race([Promise.all(this.#answers), timeout.ended()]);
-    await Promise.all([discarding, answered, this.#endSources("abort", begun.id, MIN_STEP_MS)]);
+    await Promise.all([
+      discarding,
+      answered,
+      this.#endParticipants("abort", begun.id, MIN_STEP_MS),
+    ]);
     timeout.dispose();
     for (const name of this.#working)
       this.#recordDoubt(name, `it has not answered after its signal (${cause.message})`, cause);
   }
 
-  /** Returns the sources that have not confirmed the commit. */
+  /** Returns the participants that have not confirmed the commit. */
   async #commit(decided: Decided): Promise<readonly string[]> {
-    const { id, sources } = decided.decision;
-    const confirmed = await this.#endSources("commit", id, this.#restMs(MIN_STEP_MS));
+    const { id, participants } = decided.decision;
+    const confirmed = await this.#endParticipants("commit", id, this.#restMs(MIN_STEP_MS));
     await this.#shared.records
       .confirm(decided, confirmed, { timeoutMs: this.#restMs(MIN_STEP_MS) })
       .catch((error: unknown) => this.#report(id, undefined, "update the record", error));
-    return sources.filter((name) => !confirmed.includes(name));
+    return participants.filter((name) => !confirmed.includes(name));
   }
 
-  /** Commits or aborts all sources at the same time. Returns those that have confirmed it in time. */
-  async #endSources(end: "commit" | "abort", id: string, timeoutMs: number): Promise<string[]> {
+  /** Commits or aborts all participants at the same time. Returns those that have confirmed it in time. */
+  async #endParticipants(
+    end: "commit" | "abort",
+    id: string,
+    timeoutMs: number,
+  ): Promise<string[]> {
     const { settings, closing } = this.#shared.leases;
     const late = () => new RaftError("RAFT_TIMEOUT", `no answer within ${timeoutMs} ms`);
     const scope = new Scope(settings.clock, closing).endAfter(timeoutMs, late);
     const confirmed: string[] = [];
     await Promise.all(
-      [...this.#used].map(async ([name, source]) => {
+      [...this.#used].map(async ([name, participant]) => {
         try {
-          await scope.race(Promise.resolve(source[end](id, scope.signal)));
+          await scope.race(Promise.resolve(participant[end](id, scope.signal)));
           confirmed.push(name);
         } catch (error) {
-          this.#report(id, name, `${end} the source ${format(name)}`, error);
+          this.#report(id, name, `${end} the participant ${format(name)}`, error);
         }
       }),
     );
@@ -383,10 +407,10 @@ class Coordinator {
   }
 
   /** Publishes a failure on the diagnostics channel. Does not log it, because recovery retries the step and warns if that fails too. */
-  #report(id: string, source: string | undefined, action: string, error: unknown): void {
+  #report(id: string, participant: string | undefined, action: string, error: unknown): void {
     const { name } = this.#shared.records;
     const message = `the transaction ${id} of ${format(name)} cannot ${action}: ${messageOf(error)}`;
-    twoPhaseChannel.publish({ type: "failed", name, source, id, message, error });
+    twoPhaseChannel.publish({ type: "failed", name, participant, id, message, error });
   }
 }
 

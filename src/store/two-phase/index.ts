@@ -5,6 +5,6 @@ export { listTwoPhase } from "./records.ts";
 export type { TwoPhase, TwoPhaseResult, TwoPhaseTransaction } from "./coordinator.ts";
 export type { TwoPhaseInfo } from "./records.ts";
 export type { RecoverOptions } from "./abandoned-transactions.ts";
-export type { TwoPhaseSource, TwoPhaseSources } from "./source.ts";
-export { postgresSource } from "./postgres.ts";
+export type { TwoPhaseParticipant, TwoPhaseParticipants } from "./participant.ts";
+export { postgresParticipant } from "./postgres.ts";
 export type { PostgresConnection, PostgresPool } from "./postgres.ts";

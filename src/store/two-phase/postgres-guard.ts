@@ -30,7 +30,7 @@ export class Guard<Connection extends { query(...args: unknown[]): unknown }> {
   #mayEscape: boolean;
 
   /**
-   * `mark` is a random string that appears in the source's `PREPARE TRANSACTION` statement. If the source does not send that statement, it
+   * `mark` is a random string that appears in the participant's `PREPARE TRANSACTION` statement. If the participant does not send that statement, it
    * must close the connection. `hasEscapes` says whether a backslash in a string literal is an escape (`standard_conforming_strings` is
    * off).
    */
@@ -79,7 +79,7 @@ export class Guard<Connection extends { query(...args: unknown[]): unknown }> {
   }
 
   /**
-   * Follows the messages until the source prepares the transaction. `pg_xact_status` is no alternative, because it misses commits after a
+   * Follows the messages until the participant prepares the transaction. `pg_xact_status` is no alternative, because it misses commits after a
    * `ROLLBACK`. Also, the `SELECT` for the transaction id would keep the function from choosing the isolation level.
    */
   #watch(wire: Wire, mark: string): void {

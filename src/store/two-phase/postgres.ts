@@ -1,4 +1,4 @@
-/** A PostgreSQL database as a source of two-phase commit. */
+/** A PostgreSQL database as a participant of two-phase commit. */
 
 import { randomBytes } from "node:crypto";
 import { messageOf, RaftError } from "../../raft/errors.ts";
@@ -6,10 +6,10 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import { hasMethods, isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { onAbort, pause, Scope } from "../../raft/util/scope.ts";
 import { Guard } from "./postgres-guard.ts";
-import type { TwoPhaseSource } from "./source.ts";
+import type { TwoPhaseParticipant } from "./participant.ts";
 import { retry } from "../../raft/util/promises.ts";
 
-/** The methods of a `pg` `PoolClient` that `postgresSource` uses. */
+/** The methods of a `pg` `PoolClient` that `postgresParticipant` uses. */
 export interface PostgresConnection {
   /** Runs SQL. `command` is the tag of the response, such as `"PREPARE"`. */
   query(text: string): Promise<{ readonly command: string; readonly rows: readonly unknown[] }>;
@@ -21,7 +21,7 @@ export interface PostgresConnection {
   off(event: "error", listener: (error: Error) => void): unknown;
 }
 
-/** The parts of a `pg` `Pool` that `postgresSource` uses. */
+/** The parts of a `pg` `Pool` that `postgresParticipant` uses. */
 export interface PostgresPool<Connection extends PostgresConnection = PostgresConnection> {
   /** `max` is the maximum number of connections. Default 10. */
   readonly options?: { readonly max?: number | undefined };
@@ -46,11 +46,11 @@ const OBJECT_IN_WRONG_STATE = "55000";
 
 const SHOW_ROLES = "SHOW session_authorization; SHOW role";
 
-/** The name of a prepared transaction. All databases of a server share these names, so each source adds a random part to the id. */
+/** The name of a prepared transaction. All databases of a server share these names, so each participant adds a random part to the id. */
 const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
 
 /**
- * Returns a source for `twoPhase` that uses a `Pool` of the package `pg`. Throws `RAFT_INVALID_OPTION`.
+ * Returns a participant for `twoPhase` that uses a `Pool` of the package `pg`. Throws `RAFT_INVALID_OPTION`.
  *
  * The server needs `max_prepared_transactions` above 0. All processes must connect to the primary, as the same user.
  *
@@ -59,15 +59,15 @@ const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
  * `prepare` rejects. If `work` bypasses this check and sends such a statement, the outcome is `"unknown"`. If `work` fails, the connection
  * is closed.
  *
- * Calls of `prepare` leave one connection of the pool free for commits, so the pool should have at least two. The source listens for the
+ * Calls of `prepare` leave one connection of the pool free for commits, so the pool should have at least two. The participant listens for the
  * event `error` of the pool, so that the loss of an idle connection does not end the process.
  */
-export function postgresSource<Connection extends PostgresConnection>(
+export function postgresParticipant<Connection extends PostgresConnection>(
   pool: PostgresPool<Connection>,
-): TwoPhaseSource<Connection> {
+): TwoPhaseParticipant<Connection> {
   throwIfInvalid(hasMethods("connect", "on")("the pool", pool));
   if ("connectionParameters" in pool)
-    throwIfInvalid(["postgresSource needs a Pool of the package pg, not a Client"]);
+    throwIfInvalid(["postgresParticipant needs a Pool of the package pg, not a Client"]);
   const { prepares, others } = permitsOf(pool);
   let listed: readonly Prepared[] = [];
   return {
@@ -185,7 +185,7 @@ async function listPrepared(db: PostgresConnection): Promise<readonly Prepared[]
   });
 }
 
-/** Ends all prepared transactions of the database with this id. There are several if sources share the database. */
+/** Ends all prepared transactions of the database with this id. There are several if participants share the database. */
 async function finish(db: PostgresConnection, verb: Verb, id: string): Promise<void> {
   const failures: unknown[] = [];
   for (const { gid } of (await listPrepared(db)).filter((each) => each.id === id)) {
@@ -273,7 +273,7 @@ class Permits {
   }
 }
 
-/** The permits of each pool. They are stored per pool because several sources can share a pool. */
+/** The permits of each pool. They are stored per pool because several participants can share a pool. */
 const allPermits = new WeakMap<object, ReturnType<typeof permitsOf>>();
 
 function permitsOf(pool: PostgresPool): Readonly<Record<"prepares" | "others", Permits>> {

@@ -1,7 +1,7 @@
 /**
  * The records of two-phase commit in the store, and the ids that lead to them.
  *
- * A record says "preparing" and has a TTL until the decision makes it permanent. It is deleted when all sources have committed. So a missing
+ * A record says "preparing" and has a TTL until the decision makes it permanent. It is deleted when all participants have committed. So a missing
  * record means "aborted" or "done everywhere", but only in the log that had the record. The id tells which log that is:
  *
  * | characters | content |
@@ -28,15 +28,15 @@ import { readPages, type ListOptions } from "../client/lists.ts";
 import { abortError } from "../client/transactions.ts";
 import { partsOf, type Client } from "../client/client.ts";
 
-/** A transaction of `twoPhase` that is decided, but not yet committed in all of its sources. */
+/** A transaction of `twoPhase` that is decided, but not yet committed in all of its participants. */
 export interface TwoPhaseInfo {
-  /** The id of the transaction, under which the sources have prepared their changes. */
+  /** The id of the transaction, under which the participants have prepared their changes. */
   readonly id: string;
   /** The name that was passed to `twoPhase`. */
   readonly name: string;
-  /** The names of all sources that the transaction changes. */
-  readonly sources: readonly string[];
-  /** The sources whose commit has not been recorded yet. */
+  /** The names of all participants that the transaction changes. */
+  readonly participants: readonly string[];
+  /** The participants whose commit has not been recorded yet. */
   readonly pending: readonly string[];
   /** The time of the decision, by the clock of its coordinator. */
   readonly decidedAt: Date;
@@ -57,7 +57,7 @@ export interface Decided {
     readonly state: "committed";
     /** Milliseconds since 1970. */
     readonly decidedAt: number;
-    /** Set if a restored or recovered cluster has confirmed that no source has aborted the transaction. */
+    /** Set if a restored or recovered cluster has confirmed that no participant has aborted the transaction. */
     readonly isAdopted?: true;
   };
   readonly index: LogIndex;
@@ -87,9 +87,9 @@ export async function listTwoPhase(
   const all = await readDecided(leases.calls, options);
   const now = leases.settings.clock.wallTime();
   return all
-    .map(({ decision: { id, name, sources, pending, decidedAt } }) => {
+    .map(({ decision: { id, name, participants, pending, decidedAt } }) => {
       const ageMs = Math.max(0, Math.round(now - decidedAt));
-      return { id, name, sources, pending, decidedAt: new Date(decidedAt), ageMs };
+      return { id, name, participants, pending, decidedAt: new Date(decidedAt), ageMs };
     })
     .toSorted((a, b) => b.ageMs - a.ageMs);
 }
@@ -132,18 +132,18 @@ export class Records {
   /** Writes the decision together with `writes`. An error has the outcome "rejected" only if the decision will never be written. */
   async decide(
     { id, index, timeline }: Begun,
-    sources: readonly string[],
+    participants: readonly string[],
     writes: readonly TransactionOperation[],
     options: CallOptions,
   ): Promise<Decided> {
     const key = keyOf(id);
     const decidedAt = Math.floor(this.#calls.settings.clock.wallTime());
-    const names = { name: this.name, sources, pending: sources };
+    const names = { name: this.name, participants, pending: participants };
     const decision = { state: "committed", id, ...names, decidedAt } as const;
     const when = [{ key, expected: { type: "index", modifiedIndex: index } }] as const;
-    const then = [...writes, { type: "put", key, value: stored(decision) }] as const;
+    const then = [...writes, { type: "put", key, value: recordOf(decision) }] as const;
     const command = { type: "transaction", when, then, else: [] } as const;
-    // A restored cluster can still have the record, although it has expired in the old one and sources were aborted.
+    // A restored cluster can still have the record, although it has expired in the old one and participants were aborted.
     const applied = await this.#store.call(command, options, undefined, timeline);
     const { result } = applied;
     if (result.status === "aborted") throw abortError(then[result.failedAt], result.cause);
@@ -157,37 +157,42 @@ export class Records {
     await this.#store.call({ type: "delete", key: keyOf(id) }, options);
   }
 
-  /** Records that these sources have committed. Deletes the record if they were the last ones. */
-  async confirm(decided: Decided, sources: readonly string[], options: CallOptions): Promise<void> {
+  /** Records that these participants have committed. Deletes the record if they were the last ones. */
+  async confirm(
+    decided: Decided,
+    participants: readonly string[],
+    options: CallOptions,
+  ): Promise<void> {
     const { decision, index } = decided;
-    const pending = decision.pending.filter((source) => !sources.includes(source));
+    const pending = decision.pending.filter((participant) => !participants.includes(participant));
     if (pending.length > 0 && pending.length === decision.pending.length) return;
-    const value = pending.length === 0 ? undefined : stored({ ...decision, pending });
+    const value = pending.length === 0 ? undefined : recordOf({ ...decision, pending });
     const write = {
       key: keyOf(decision.id),
       expected: { type: "index", modifiedIndex: index },
       value,
     } as const;
     const { result } = await this.#store.call({ type: "compare-and-set", ...write }, options);
-    // Each other write has removed a source from the list, so this ends.
+    // Each other write has removed a participant from the list, so this ends.
     const current =
       result.status === "mismatch" ? decidedIn(write.key, result.previous) : undefined;
-    if (current !== undefined) await this.confirm(current, sources, options);
+    if (current !== undefined) await this.confirm(current, participants, options);
   }
 
   /**
-   * Returns whether a source may have aborted a transaction in spite of its decision. A backup from a survivor keeps a member's whole log,
-   * including entries that the old cluster never committed. If any source has confirmed its commit, the old cluster did commit the
+   * Returns whether a participant may have aborted a transaction in spite of its decision. A backup from a survivor keeps a member's whole log,
+   * including entries that the old cluster never committed. If any participant has confirmed its commit, the old cluster did commit the
    * decision.
    */
-  isInDoubt({ decision: { id, sources, pending, isAdopted } }: Decided): boolean {
-    const isUnproven = sources.length > 1 && pending.length === sources.length && !isAdopted;
+  isInDoubt({ decision: { id, participants, pending, isAdopted } }: Decided): boolean {
+    const isUnproven =
+      participants.length > 1 && pending.length === participants.length && !isAdopted;
     return isUnproven && !id.startsWith(this.#ownStart);
   }
 
   /** Marks a decision as adopted, so that it is no longer in doubt. Does nothing if the record has changed. */
   async adopt({ decision, index }: Decided, options: CallOptions): Promise<void> {
-    const value = stored({ ...decision, isAdopted: true });
+    const value = recordOf({ ...decision, isAdopted: true });
     const write = {
       key: keyOf(decision.id),
       expected: { type: "index", modifiedIndex: index },
@@ -202,7 +207,7 @@ export class Records {
     return all.filter(({ decision }) => decision.name === this.name);
   }
 
-  /** Returns whether a transaction id from a source was created under this name, by any cluster. */
+  /** Returns whether a transaction id from a participant was created under this name, by any cluster. */
   hasName(id: string): boolean {
     return id.startsWith(this.#hash) && id.length >= STAMP_AT;
   }
@@ -273,17 +278,22 @@ export function readDecided(
   });
 }
 
+/** Encodes a decision. The participants are stored as `sources`, because exports of all versions contain these records. */
+function recordOf({ participants, ...rest }: Decided["decision"]) {
+  return stored({ ...rest, sources: participants });
+}
+
 /** Parses a record. Returns `undefined` unless it is a valid decision for this key, because any application can write any value there. */
 function decidedIn(key: string, found: VersionedValue | undefined): Decided | undefined {
   if (found === undefined) return undefined;
   const value: unknown = fromStored(found.value);
   if (!isObject(value)) return undefined;
-  const { state, id, name, sources, pending, decidedAt, isAdopted } = value;
+  const { state, id, name, sources: participants, pending, decidedAt, isAdopted } = value;
   if (state !== "committed" || !isName(id) || keyOf(id) !== key) return undefined;
-  if (!isName(name) || !areNames(sources) || !areNames(pending)) return undefined;
+  if (!isName(name) || !areNames(participants) || !areNames(pending)) return undefined;
   if (typeof decidedAt !== "number" || Number.isNaN(new Date(decidedAt).getTime()))
     return undefined;
-  const decision = { state, id, name, sources, pending, decidedAt } as const;
+  const decision = { state, id, name, participants, pending, decidedAt } as const;
   return {
     decision: isAdopted === true ? { ...decision, isAdopted } : decision,
     index: found.modifiedIndex,

@@ -121,7 +121,7 @@ export interface LockList {
 interface UnfinishedTransaction {
   readonly id: string;
   readonly name: string;
-  /** The sources that it waits for. */
+  /** The participants that it waits for. */
   readonly pending: readonly string[];
   /** Time since the decision. */
   readonly ageMs: number;

@@ -41,7 +41,7 @@ test("store rule 108: a few calls in a row all read the current state", async ()
   expect(leader.reads).toBe(10);
 });
 
-test("store rule 108: the metrics of two-phase commit read a limited amount, and have at most 1,000 sources", async () => {
+test("store rule 108: the metrics of two-phase commit read a limited amount, and have at most 1,000 participants", async () => {
   const leader = leaderWith(0, (read) => {
     const pending = Array.from({ length: 100 }, (_, at) => `${read}/${at}`);
     const decision = { state: "committed", id: `${read}`, name: "n", decidedAt: 0 };
@@ -52,5 +52,5 @@ test("store rule 108: the metrics of two-phase commit read a limited amount, and
   const text = await twoPhaseMetrics(leader.member);
 
   expect(leader.reads).toBe(32);
-  expect(text.match(/source=/g)).toHaveLength(1000);
+  expect(text.match(/participant=/g)).toHaveLength(1000);
 });

@@ -4,11 +4,11 @@ import { describe, expect, test } from "vitest";
 import { twoPhaseMetrics } from "../../../src/store/metrics/index.ts";
 import type { MemoryDisk } from "../../../src/raft/storage/memory.ts";
 import { copyOf } from "../support/copies.ts";
-import { Gate, hang, refuse } from "../support/fake-source.ts";
+import { Gate, hang, refuse } from "../support/fake-participant.ts";
 import { EVERYWHERE, loggerFor, NOWHERE, order, Shop } from "./shop.ts";
 import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
 
-/** Leaves a decided transaction that these sources have not committed. Returns its id. */
+/** Leaves a decided transaction that these participants have not committed. Returns its id. */
 async function leaveDecided(
   shop: Shop,
   names: readonly ("a" | "b")[],
@@ -75,10 +75,10 @@ test("two-phase rules 6 and 11: recovery aborts a prepare that arrives after its
 
   expect(again.id).not.toBe(id);
   expect(await shop.state()).toEqual(EVERYWHERE);
-  expect(shop.events).toMatchObject([{ type: "aborted", name: "orders", source: "b", id }]);
+  expect(shop.events).toMatchObject([{ type: "aborted", name: "orders", participant: "b", id }]);
 });
 
-test("two-phase rules 7 and 11: processes that know one source each finish a transaction together", async () => {
+test("two-phase rules 7 and 11: processes that know one participant each finish a transaction together", async () => {
   const shop = await Shop.start();
   const id = await leaveDecided(shop, ["a", "b"]);
   const { client } = shop.process();
@@ -88,10 +88,10 @@ test("two-phase rules 7 and 11: processes that know one source each finish a tra
 
   expect(await shop.state()).toEqual({ ...EVERYWHERE, b: [], prepared: 1, records: 1 });
   expect(shop.events).toContainEqual(
-    expect.objectContaining({ type: "committed", source: "a", id }),
+    expect.objectContaining({ type: "committed", participant: "a", id }),
   );
-  expect(shop.events.at(-1)).toMatchObject({ type: "unknown-source", source: "b", id });
-  expect(shop.warnings).toEqual([expect.stringContaining('this process has no source "b"')]);
+  expect(shop.events.at(-1)).toMatchObject({ type: "unknown-participant", participant: "b", id });
+  expect(shop.warnings).toEqual([expect.stringContaining('this process has no participant "b"')]);
   void twoPhase(client, "orders", { b: shop.b }).recover();
   await shop.clock.advance(100);
   expect(await shop.state()).toEqual(EVERYWHERE);
@@ -112,7 +112,7 @@ test.each([
   ["is down", refuse, "connection refused"],
   ["hangs", hang, "no answer within 10000 ms"],
 ])(
-  "two-phase rules 8 and 11: a source that %s delays no other one @slow",
+  "two-phase rules 8 and 11: a participant that %s delays no other one @slow",
   async (_, fault, text) => {
     const shop = await Shop.start();
     shop.a.before = { commit: fault, abort: fault, prepared: fault };
@@ -128,7 +128,7 @@ test.each([
     expect([shop.b.rows, shop.b.changes.size, shop.a.changes.size]).toEqual([["row"], 0, 2]);
     await shop.clock.advance(12_000);
     expect(shop.warnings).toEqual([expect.stringContaining(text), expect.stringContaining(text)]);
-    expect(shop.events.at(-1)).toMatchObject({ type: "failed", source: "a" });
+    expect(shop.events.at(-1)).toMatchObject({ type: "failed", participant: "a" });
 
     shop.a.before = {};
     await shop.clock.advance(12_000);
@@ -211,7 +211,7 @@ describe.each([0, 1, 10])(
         await shop.recover(3000);
 
         expect([...shop.b.changes.keys()]).toEqual([id]);
-        expect(shop.events.at(-1)).toMatchObject({ type: "foreign", source: "b", id });
+        expect(shop.events.at(-1)).toMatchObject({ type: "foreign", participant: "b", id });
         expect(shop.warnings).toEqual([expect.stringContaining("started from older copies")]);
       },
     );
@@ -259,6 +259,8 @@ test("store rule 109: the log of a client escapes the control characters in a re
   await shop.recover(1000);
 
   expect(shop.warnings).toEqual([
-    expect.stringContaining(String.raw`\u001b[2J\n, because this process has no source "\u009b"`),
+    expect.stringContaining(
+      String.raw`\u001b[2J\n, because this process has no participant "\u009b"`,
+    ),
   ]);
 });

@@ -5,16 +5,16 @@ import { expect, expectTypeOf, test, vi } from "vitest";
 import { RaftError } from "../../../src/raft/errors.ts";
 import type { TwoPhaseTransaction } from "../../../src/store/two-phase/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
-import { FakeSource, Gate, hang, refuse } from "../support/fake-source.ts";
-import { EVERYWHERE, NOWHERE, order, Shop, type Sources } from "./shop.ts";
+import { FakeParticipant, Gate, hang, refuse } from "../support/fake-participant.ts";
+import { EVERYWHERE, NOWHERE, order, Shop, type Participants } from "./shop.ts";
 import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
 
-type Tx = TwoPhaseTransaction<Sources>;
+type Tx = TwoPhaseTransaction<Participants>;
 
 const ignore = (): undefined => undefined;
 const write = (rows: string[]): number => rows.push("row");
 
-test("a transaction changes both sources and the store, and returns the results of its functions", async () => {
+test("a transaction changes both participants and the store, and returns the results of its functions", async () => {
   const shop = await Shop.start();
   const { client, orders } = shop.process();
 
@@ -102,40 +102,40 @@ test.each<[string, (tx: Tx, shop: Shop) => unknown, string, string]>([
     "a prepare fails",
     (tx) => tx.prepare("b", refuse),
     "RAFT_NOT_PREPARED",
-    'the source "b" was not prepared: connection refused',
+    'the participant "b" was not prepared: connection refused',
   ],
   [
     "the function catches the error of a prepare",
     (tx) => tx.prepare("b", refuse).catch(ignore),
     "RAFT_NOT_PREPARED",
-    'the source "b" was not prepared: connection refused',
+    'the participant "b" was not prepared: connection refused',
   ],
   [
     "the function does not await a prepare",
     (tx) => void tx.prepare("b", () => once(tx.signal, "abort").then(refuse)),
     "RAFT_NOT_PREPARED",
-    'the source "b" is not prepared yet: await tx.prepare',
+    'the participant "b" is not prepared yet: await tx.prepare',
   ],
   [
-    "the function prepares a source twice",
+    "the function prepares a participant twice",
     (tx) => tx.prepare("a", ignore).catch(ignore),
     "RAFT_NOT_PREPARED",
     "only once",
   ],
   [
-    "the function names an unknown source",
+    "the function names an unknown participant",
     (tx) => tx.prepare("toString" as "a", ignore).catch(ignore),
     "RAFT_NOT_PREPARED",
-    'there is no such source, only "a", "b"',
+    'there is no such participant, only "a", "b"',
   ],
   [
-    "a source hangs, also in its abort",
+    "a participant hangs, also in its abort",
     (tx, { b }) => {
       b.before = { prepare: hang, abort: hang };
       return tx.prepare("b", ignore).catch(ignore);
     },
     "RAFT_TIMEOUT",
-    'within 10000 ms: the source "b" is not prepared yet',
+    'within 10000 ms: the participant "b" is not prepared yet',
   ],
   ["the function hangs", hang, "RAFT_TIMEOUT", "its function still runs"],
   [
@@ -160,7 +160,7 @@ test.each<[string, (tx: Tx, shop: Shop) => unknown, string, string]>([
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
-test("two-phase rule 13: the outcome is unknown if a source may have committed by itself, whatever the function throws", async () => {
+test("two-phase rule 13: the outcome is unknown if a participant may have committed by itself, whatever the function throws", async () => {
   const shop = await Shop.start();
   const cause = new RaftError("RAFT_NOT_PREPARED", "it has committed", { outcome: "unknown" });
   shop.b.before.prepare = () => Promise.reject(cause);
@@ -173,9 +173,9 @@ test("two-phase rule 13: the outcome is unknown if a source may have committed b
 
 test.each<[string, (tx: Tx) => unknown]>([
   ["the time is over", hang],
-  ["another source fails first", (tx) => tx.prepare("a", refuse)],
+  ["another participant fails first", (tx) => tx.prepare("a", refuse)],
   ["the function returns early", ignore],
-])("two-phase rule 13: a source can still report its doubt after %s", async (_, then) => {
+])("two-phase rule 13: a participant can still report its doubt after %s", async (_, then) => {
   const shop = await Shop.start();
   const cause = new RaftError("RAFT_NOT_PREPARED", "it has committed", { outcome: "unknown" });
 
@@ -194,7 +194,7 @@ test.each<[string, (tx: Tx) => unknown]>([
   expect(error).toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown", cause });
 });
 
-test("two-phase rule 13: the outcome is unknown if a source stays silent after it has begun its work", async () => {
+test("two-phase rule 13: the outcome is unknown if a participant stays silent after it has begun its work", async () => {
   const shop = await Shop.start();
 
   const error = await shop.failure(shop.process().orders.run((tx) => tx.prepare("b", hang)));
@@ -204,7 +204,7 @@ test("two-phase rule 13: the outcome is unknown if a source stays silent after i
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
-test("two-phase rule 13: a source cannot begin its work after the transaction was rejected @slow", async () => {
+test("two-phase rule 13: a participant cannot begin its work after the transaction was rejected @slow", async () => {
   const shop = await Shop.start();
   const work = vi.fn<typeof write>(write);
   shop.b.before.prepare = () => new Promise<void>((done) => shop.clock.setTimer(20_000, done));
@@ -230,7 +230,7 @@ test("two-phase rule 5: the signal of the caller ends a prepare and the transact
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
-test("two-phase rule 5: the sources are aborted without the cluster, and the error of the function is the cause", async () => {
+test("two-phase rule 5: the participants are aborted without the cluster, and the error of the function is the cause", async () => {
   const shop = await Shop.start();
   const { client, orders } = shop.process();
   const cause = new Error("sold out");
@@ -250,21 +250,24 @@ test("two-phase rule 5: the sources are aborted without the cluster, and the err
 test.each([
   ["is down", refuse],
   ["hangs", hang],
-])("two-phase rules 7 and 8: a source that %s after the decision is pending", async (_, fault) => {
-  const shop = await Shop.start();
-  const { client, orders } = shop.process();
-  shop.a.before.commit = fault;
+])(
+  "two-phase rules 7 and 8: a participant that %s after the decision is pending",
+  async (_, fault) => {
+    const shop = await Shop.start();
+    const { client, orders } = shop.process();
+    shop.a.before.commit = fault;
 
-  const { id, pending } = await shop.clock.settle(orders.run(order, { timeoutMs: 1000 }));
-  await shop.clock.advance(5000);
+    const { id, pending } = await shop.clock.settle(orders.run(order, { timeoutMs: 1000 }));
+    await shop.clock.advance(5000);
 
-  expect(pending).toEqual(["a"]);
-  expect(await shop.state()).toEqual({ ...EVERYWHERE, a: [], prepared: 1, records: 1 });
-  const [listed] = await shop.clock.settle(listTwoPhase(client));
-  expect(listed).toMatchObject({ id, name: "orders", sources: ["a", "b"], pending: ["a"] });
-  expect(listed?.ageMs).toBeGreaterThanOrEqual(5000);
-  expect(shop.events).toMatchObject([{ type: "failed", source: "a", id }]);
-});
+    expect(pending).toEqual(["a"]);
+    expect(await shop.state()).toEqual({ ...EVERYWHERE, a: [], prepared: 1, records: 1 });
+    const [listed] = await shop.clock.settle(listTwoPhase(client));
+    expect(listed).toMatchObject({ id, name: "orders", participants: ["a", "b"], pending: ["a"] });
+    expect(listed?.ageMs).toBeGreaterThanOrEqual(5000);
+    expect(shop.events).toMatchObject([{ type: "failed", participant: "a", id }]);
+  },
+);
 
 test("two-phase rule 8: run resolves if its signal aborts and the cluster is lost after the decision", async () => {
   const shop = await Shop.start();
@@ -281,7 +284,7 @@ test("two-phase rule 8: run resolves if its signal aborts and the cluster is los
 
 test("a transaction in a test cluster survives a new leader, and recovery finishes it", async () => {
   await using db = await testCluster();
-  const [a, b, gate] = [new FakeSource(), new FakeSource(), new Gate()];
+  const [a, b, gate] = [new FakeParticipant(), new FakeParticipant(), new Gate()];
   b.before = { prepare: () => db.killLeader(), commit: () => (gate.open(), hang()) };
   const instance = db.connect();
   const running = twoPhase(instance, "orders", { a, b }).run(order);
@@ -298,13 +301,13 @@ test("a transaction in a test cluster survives a new leader, and recovery finish
 
 test("invalid arguments are refused with a message that names them", async () => {
   await using db = await testCluster();
-  const a = new FakeSource();
+  const a = new FakeParticipant();
   const orders = twoPhase(db, "orders", { a });
 
   expect(() => twoPhase(db, "", { a })).toThrow("the name of a two-phase commit must be");
-  expect(() => twoPhase(db, "orders", {})).toThrow("the sources must be an object");
-  expect(() => twoPhase(db, "orders", [a] as never)).toThrow("the sources must be an object");
-  expect(() => twoPhase(db, "orders", { a: {} as never })).toThrow('the source "a" must be');
+  expect(() => twoPhase(db, "orders", {})).toThrow("the participants must be an object");
+  expect(() => twoPhase(db, "orders", [a] as never)).toThrow("the participants must be an object");
+  expect(() => twoPhase(db, "orders", { a: {} as never })).toThrow('the participant "a" must be');
   expect(() => orders.recover({ intervalMs: 0 })).toThrow("intervalMs must be");
   const invalid = { code: "RAFT_INVALID_OPTION", outcome: "rejected" };
   await expect(orders.run(undefined as never)).rejects.toMatchObject(invalid);

@@ -1,4 +1,4 @@
-/** Processes that change two fake sources with two-phase commit, and their cluster. Time is simulated. */
+/** Processes that change two fake participants with two-phase commit, and their cluster. Time is simulated. */
 
 import assert from "node:assert/strict";
 import { onTestFinished } from "vitest";
@@ -8,14 +8,14 @@ import type { TwoPhase, TwoPhaseTransaction } from "../../../src/store/two-phase
 import { onEvent } from "../../../src/store/metrics/index.ts";
 import type { MonitoringEvents } from "../../../src/raft/util/diagnostics-channels.ts";
 import type { ManualClock } from "../../support/manual-clock.ts";
-import { FakeSource } from "../support/fake-source.ts";
+import { FakeParticipant } from "../support/fake-participant.ts";
 import { World } from "../support/world.ts";
 import { twoPhase } from "../../../src/store/two-phase/index.ts";
 
-export type Sources = { readonly a: FakeSource; readonly b: FakeSource };
+export type Participants = { readonly a: FakeParticipant; readonly b: FakeParticipant };
 
-/** Adds a row to both sources, and counts it in the store. */
-export async function order(tx: TwoPhaseTransaction<Sources>): Promise<void> {
+/** Adds a row to both participants, and counts it in the store. */
+export async function order(tx: TwoPhaseTransaction<Participants>): Promise<void> {
   await tx.prepare("a", (rows) => rows.push("row"));
   await tx.prepare("b", (rows) => rows.push("row"));
   tx.increment("orders");
@@ -32,8 +32,8 @@ export const NOWHERE = { a: [], b: [], orders: 0, prepared: 0, records: 0 };
 export class Shop {
   readonly world: World;
   readonly clock: ManualClock;
-  readonly a = new FakeSource();
-  readonly b = new FakeSource();
+  readonly a = new FakeParticipant();
+  readonly b = new FakeParticipant();
   readonly events: MonitoringEvents["quorate:two-phase"][] = [];
   readonly warnings: string[] = [];
 
@@ -49,7 +49,7 @@ export class Shop {
     return shop;
   }
 
-  process(): { readonly client: Client; readonly orders: TwoPhase<Sources> } {
+  process(): { readonly client: Client; readonly orders: TwoPhase<Participants> } {
     const logger = loggerFor(this.warnings);
     const client = this.world.client("n1", { endpoints: ["n1:1", "n2:1", "n3:1"], logger });
     return { client, orders: twoPhase(client, "orders", { a: this.a, b: this.b }) };

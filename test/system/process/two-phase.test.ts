@@ -1,4 +1,4 @@
-/** Tests of two-phase commit with real members, whose cluster is replaced in each documented way. The sources are fakes. */
+/** Tests of two-phase commit with real members, whose cluster is replaced in each documented way. The participants are fakes. */
 // @module-tag slow
 
 import { cpSync, rmSync } from "node:fs";
@@ -8,7 +8,7 @@ import { freeBasePort } from "../../../bench/ports.ts";
 import { connect, embed } from "../../../src/index.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
-import { FakeSource, Gate, refuse } from "../../store/support/fake-source.ts";
+import { FakeParticipant, Gate, refuse } from "../../store/support/fake-participant.ts";
 import { loggerFor, order } from "../../store/two-phase/shop.ts";
 import { comeBack, Hosts } from "./hosts.ts";
 import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
@@ -52,7 +52,7 @@ test.each(Object.entries(WAYS))(
     const logger = loggerFor(warnings);
     const client = connect({ endpoints: [hosts.address("n1")], timeoutMs: 100_000, logger });
     onTestFinished(() => client.close());
-    const [a, b, gate] = [new FakeSource(), new FakeSource(), new Gate()];
+    const [a, b, gate] = [new FakeParticipant(), new FakeParticipant(), new Gate()];
     const orders = twoPhase(client, "orders", { a, b });
     b.before.commit = refuse;
     await orders.run(order);
@@ -76,18 +76,18 @@ test.each(Object.entries(WAYS))(
 
     await expect.poll(() => listTwoPhase(client), LONG_TIMEOUT).toEqual([]);
     await expect.poll(() => warnings, LONG_TIMEOUT).toHaveLength(1);
-    expect(warnings[0]).toMatch(`source.commit("${lost.id}")`);
+    expect(warnings[0]).toMatch(`participant.commit("${lost.id}")`);
     expect([a.rows.length, b.rows.length, ...b.changes.keys()]).toEqual([2, 1, lost.id]);
     await orders.run(order);
   },
 );
 
-test("two-phase rule 9: after a rescue, a decision that may never have been committed is only finished if no source has aborted it", async () => {
+test("two-phase rule 9: after a rescue, a decision that may never have been committed is only finished if no participant has aborted it", async () => {
   const hosts = await Hosts.cluster(["n1"], { killable: ["n1"] });
   const warnings: string[] = [];
   const endpoints = [hosts.address("n1")];
   await using client = connect({ endpoints, timeoutMs: 100_000, logger: loggerFor(warnings) });
-  const [a, b] = [new FakeSource(), new FakeSource()];
+  const [a, b] = [new FakeParticipant(), new FakeParticipant()];
   const orders = twoPhase(client, "orders", { a, b });
   a.before.commit = b.before.commit = refuse;
   await orders.run(order);
@@ -113,7 +113,7 @@ test("two-phase rule 9: after a rescue, a decision that may never have been comm
 
 test("two-phase rule 9: after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
   const hosts = await Hosts.cluster(["n1", "n2", "n3"]);
-  const [a, b] = [new FakeSource(), new FakeSource()];
+  const [a, b] = [new FakeParticipant(), new FakeParticipant()];
   await hosts.member("n3").until(({ lastApplied }) => lastApplied > 0);
   await hosts.member("n3").end();
   const endpoints = [hosts.address("n1"), hosts.address("n2")];
@@ -152,7 +152,7 @@ test("an application with a token recovers the transaction of an embedded member
   });
   const token = createToken(secret, "shop");
   await using shop = connect({ endpoints: [address], secret: token, timeoutMs: LONG_TIMEOUT_MS });
-  const [a, b] = [new FakeSource(), new FakeSource()];
+  const [a, b] = [new FakeParticipant(), new FakeParticipant()];
   b.before = { commit: refuse, abort: refuse };
   await twoPhase(member, "orders", { a, b }).run(order);
   const orders = twoPhase(shop, "orders", { a, b });

@@ -7,7 +7,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock } from "../../../src/raft/index.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { lineLogger } from "../../../src/raft/util/logging.ts";
-import { FakeSource, refuse } from "../../store/support/fake-source.ts";
+import { FakeParticipant, refuse } from "../../store/support/fake-participant.ts";
 import { freePorts, Program, quorate, startMember, temporaryFolder, untilLed } from "./support.ts";
 import { twoPhase } from "../../../src/store/two-phase/index.ts";
 
@@ -46,9 +46,11 @@ test("store rule 109: all commands show control characters in escaped form, and 
   await client.topic(EVIL).subscribe(EVIL);
   await client.schedule(EVIL, { queue: EVIL, cron: "@yearly" });
   const { token } = await client.lock(EVIL).acquire();
-  const source = new FakeSource();
-  source.before.commit = refuse;
-  await twoPhase(client, EVIL, { [EVIL]: source }).run((tx) => tx.prepare(EVIL, () => undefined));
+  const participant = new FakeParticipant();
+  participant.before.commit = refuse;
+  await twoPhase(client, EVIL, { [EVIL]: participant }).run((tx) =>
+    tx.prepare(EVIL, () => undefined),
+  );
   const later = Date.now() + 60_000;
   vi.spyOn(systemClock, "wallTime").mockReturnValue(later);
   onTestFinished(() => void vi.restoreAllMocks());

@@ -55,7 +55,7 @@ export function status(command: Command): void {
       `Prints one line for each endpoint, and for each other member: its role, its term, the leader that it knows, its commit index, the last
 entry that it has applied, the range of its log, its last snapshot, how much of its disk is used and free, and its version.
 If a member does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
-commit have been waiting for a source for 5 seconds, and one has the result of the last comparison of the states. The exit code is 1 if no endpoint
+commit have been waiting for a participant for 5 seconds, and one has the result of the last comparison of the states. The exit code is 1 if no endpoint
 responds, or, without --ready, if a member needs an operator: it is in quarantine, answers no clients after an exception, cannot save its
 state, or waits for a dead member before the next version.`,
     )
@@ -286,12 +286,12 @@ async function lateTransactions(
 }
 
 function lateText(late: readonly TwoPhaseInfo[]): string {
-  const sources = visible([...new Set(late.flatMap(({ pending }) => pending))].join(", "));
+  const participants = visible([...new Set(late.flatMap(({ pending }) => pending))].join(", "));
   const age = durationOf(late[0]?.ageMs ?? 0);
   const text =
     late.length === 1
-      ? `1 decided transaction has been waiting for ${sources} for ${age}`
-      : `${late.length} decided transactions wait for ${sources}, the oldest for ${age}`;
+      ? `1 decided transaction has been waiting for ${participants} for ${age}`
+      : `${late.length} decided transactions wait for ${participants}, the oldest for ${age}`;
   return `${text}: see "quorate two-phase"`;
 }
 

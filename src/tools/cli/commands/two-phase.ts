@@ -10,12 +10,12 @@ import { durationOf, tableWithHeadings } from "../terminal.ts";
 export function twoPhase(command: Command): void {
   asClient(command)
     .description(
-      `Lists the transactions of two-phase commit that are decided, but not yet committed in all of their sources. The oldest
+      `Lists the transactions of two-phase commit that are decided, but not yet committed in all of their participants. The oldest
 comes first. Its age is the time since the decision, by the clocks of its coordinator and of this host.
 
-A transaction is normally listed for milliseconds. If one stays, its rows are locked in the sources that it waits for: start
+A transaction is normally listed for milliseconds. If one stays, its rows are locked in the participants that it waits for: start
 these databases, and a process that calls recover() with them. The log of that process says what fails. Do not roll back
-such a change by hand, because other sources may have committed it.`,
+such a change by hand, because other participants may have committed it.`,
     )
     .action((flags: ClientFlags) => call(flags, connect, list));
 }
@@ -28,7 +28,7 @@ async function list(client: Client): Promise<Answer> {
   return { json, text: tableWithHeadings(HEADINGS, json.map(rowOf)) };
 }
 
-function rowOf({ id, name, sources, pending, ageMs }: TwoPhaseInfo): readonly string[] {
-  const committed = sources.filter((source) => !pending.includes(source));
+function rowOf({ id, name, participants, pending, ageMs }: TwoPhaseInfo): readonly string[] {
+  const committed = participants.filter((participant) => !pending.includes(participant));
   return [name, durationOf(ageMs), pending.join(",") || "-", committed.join(",") || "-", id];
 }

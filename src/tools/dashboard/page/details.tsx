@@ -40,7 +40,7 @@ function Section(props: { id: string; title: string; children: ComponentChildren
   );
 }
 
-/** The transactions that wait for a source. The section is left out if there are none. */
+/** The transactions that wait for a participant. The section is left out if there are none. */
 function TwoPhase({ transactions, isPartial }: TwoPhaseList) {
   if (transactions.length === 0) return null;
   return (

@@ -28,7 +28,7 @@ let order: Order;
 beforeEach(() => {
   properties = new Set();
   startCluster();
-  order = { id: "id", sources: ["a", "b"], states: new Map(), isDecided: false };
+  order = { id: "id", participants: ["a", "b"], states: new Map(), isDecided: false };
   commit(BEGIN);
   set("a", "prepared");
   set("b", "prepared");
@@ -56,8 +56,8 @@ function note(type: "changed" | "given-up" | "recovered"): void {
   checks.onNews(type, [order], () => false);
 }
 
-function set(source: string, state: "prepared" | "committed" | "aborted"): void {
-  order.states.set(source, state);
+function set(participant: string, state: "prepared" | "committed" | "aborted"): void {
+  order.states.set(participant, state);
   note("changed");
 }
 
@@ -110,7 +110,7 @@ test.each<[string, string, (() => unknown)[]]>([
   ["a decision after a rejection", "true-two-phase-outcome", [() => tell("rejected"), decide]],
   ["a result without a decision", "true-two-phase-outcome", [() => tell({ pending: ["a", "b"] })]],
   [
-    "a result that hides a pending source",
+    "a result that hides a pending participant",
     "true-two-phase-outcome",
     [decide, commitA, () => tell({ pending: [] })],
   ],

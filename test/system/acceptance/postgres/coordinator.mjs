@@ -8,12 +8,14 @@ import { readSync, writeSync } from "node:fs";
 import { setTimeout as delay } from "node:timers/promises";
 import { Pool } from "pg";
 import { connect } from "../../../../dist/bundles/src/index.js";
-import { postgresSource, twoPhase } from "../../../../dist/bundles/src/integrations/index.js";
+import { postgresParticipant, twoPhase } from "../../../../dist/bundles/src/integrations/index.js";
 
 const { endpoints, urls, timeoutMs, intervalMs, accounts } = JSON.parse(process.argv[2]);
 const logger = { info() {}, warn() {}, error() {} };
 const client = connect({ endpoints, logger });
-const [from, to] = urls.map((connectionString) => postgresSource(new Pool({ connectionString })));
+const [from, to] = urls.map((connectionString) =>
+  postgresParticipant(new Pool({ connectionString })),
+);
 const report = (message) => writeSync(1, `${JSON.stringify(message)}\n`);
 
 let stopAt = process.argv[3];
@@ -29,8 +31,8 @@ function reach(step) {
 /** Reaches the step after the client has sent its next request. */
 const reachInFlight = (step) => setImmediate(() => setImmediate(() => reach(step)));
 
-/** Returns sources that commit one after the other, so that there is a step between them. */
-function steppingSources() {
+/** Returns participants that commit one after the other, so that there is a step between them. */
+function steppingParticipants() {
   let first;
   const commitFirst = (id, signal) => {
     if (first === undefined) reach("decided");
@@ -67,7 +69,9 @@ while (process.connected) {
   const id = randomUUID();
   reachInFlight("beginning");
   try {
-    await twoPhase(client, "bank", steppingSources()).run((tx) => transfer(tx, id), { timeoutMs });
+    await twoPhase(client, "bank", steppingParticipants()).run((tx) => transfer(tx, id), {
+      timeoutMs,
+    });
     report({ id, outcome: "resolved" });
   } catch (error) {
     if (error.outcome === undefined) throw error;

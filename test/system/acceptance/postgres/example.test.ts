@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { Client } from "../../../../src/store/client/client.ts";
-import { postgresSource, twoPhase } from "../../../../src/store/two-phase/index.ts";
+import { postgresParticipant, twoPhase } from "../../../../src/store/two-phase/index.ts";
 import {
   freePorts,
   LONG_TIMEOUT_MS,
@@ -49,7 +49,7 @@ test("the example moves money in both databases or in neither, and finishes the 
   // The second database refuses, after the first one has prepared its change.
   expect(await startExample(env, "600").ended).toEqual({
     code: 1,
-    output: 'nothing was moved: the source "west" was not prepared: bob has no account\n',
+    output: 'nothing was moved: the participant "west" was not prepared: bob has no account\n',
   });
   await west.column("insert into accounts values ('bob', 0)");
   expect(await startExample(env, "600").ended).toEqual({ code: 0, output: "moved 600 cents\n" });
@@ -57,8 +57,11 @@ test("the example moves money in both databases or in neither, and finishes the 
 
   // Another process loses its connection to the second database after the decision.
   await using client = Client.connect({ endpoints: [address], timeoutMs: LONG_TIMEOUT_MS });
-  const lost = { ...postgresSource(west.pool()), commit: () => Promise.reject(new Error("lost")) };
-  await twoPhase(client, "transfers", { east: postgresSource(east.pool()), west: lost }).run(
+  const lost = {
+    ...postgresParticipant(west.pool()),
+    commit: () => Promise.reject(new Error("lost")),
+  };
+  await twoPhase(client, "transfers", { east: postgresParticipant(east.pool()), west: lost }).run(
     async (tx) => {
       await tx.prepare("east", (db) => db.query("update accounts set cents = cents - 100"));
       await tx.prepare("west", (db) => db.query("update accounts set cents = cents + 100"));

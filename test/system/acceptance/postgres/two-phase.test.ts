@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../../src/store/client/client.ts";
-import { postgresSource, twoPhase } from "../../../../src/store/two-phase/index.ts";
+import { postgresParticipant, twoPhase } from "../../../../src/store/two-phase/index.ts";
 import {
   freePorts,
   leaderAfter,
@@ -153,8 +153,11 @@ class Bank {
   /** Runs recovery in this process, until the client is closed. */
   recover(intervalMs: number, client = this.client): void {
     const [from, to] = this.servers;
-    const sources = { from: postgresSource(from.pool()), to: postgresSource(to.pool()) };
-    void twoPhase(client, "bank", sources).recover({ intervalMs });
+    const participants = {
+      from: postgresParticipant(from.pool()),
+      to: postgresParticipant(to.pool()),
+    };
+    void twoPhase(client, "bank", participants).recover({ intervalMs });
   }
 }
 

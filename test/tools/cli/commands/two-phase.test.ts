@@ -7,7 +7,7 @@ import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
 import { systemClock } from "../../../../src/raft/index.ts";
 import { Client } from "../../../../src/store/client/client.ts";
-import { FakeSource, Gate, refuse } from "../../../store/support/fake-source.ts";
+import { FakeParticipant, Gate, refuse } from "../../../store/support/fake-participant.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../../support/chromium.ts";
 import {
   freePorts,
@@ -20,7 +20,7 @@ import {
 } from "../support.ts";
 import { listTwoPhase, twoPhase } from "../../../../src/store/two-phase/index.ts";
 
-/** Starts a member. Two transactions wait for the source "stock", since 1 and 10 minutes ago. A third one is not decided. */
+/** Starts a member. Two transactions wait for the participant "stock", since 1 and 10 minutes ago. A third one is not decided. */
 async function startShop() {
   const port = await freePorts();
   const [address, health] = [`127.0.0.1:${port}`, `127.0.0.1:${port + 1}`];
@@ -36,7 +36,7 @@ async function startShop() {
   };
   const client = Client.connect({ endpoints: [address], clock, timeoutMs: 120_000 });
   onTestFinished(() => client.close());
-  const [accounts, stock] = [new FakeSource(), new FakeSource()];
+  const [accounts, stock] = [new FakeParticipant(), new FakeParticipant()];
   const orders = twoPhase(client, "orders", { accounts, stock });
   const order = async (decidedAgoMs: number): Promise<string> => {
     agoMs = decidedAgoMs;
@@ -67,7 +67,7 @@ async function startShop() {
   };
 }
 
-test("quorate two-phase lists decided transactions with their age and their source, until they are finished", async () => {
+test("quorate two-phase lists decided transactions with their age and their participant, until they are finished", async () => {
   const { ids, run, recover } = await startShop();
 
   const { code, stdout } = await run("two-phase");
@@ -79,7 +79,12 @@ test("quorate two-phase lists decided transactions with their age and their sour
     expect.stringMatching(new RegExp(`^orders +\\d+ s +stock +accounts +${ids[1]}$`)),
   ]);
   expect(JSON.parse((await run("two-phase", "--json")).stdout)).toMatchObject(
-    ids.map((id) => ({ id, name: "orders", sources: ["accounts", "stock"], pending: ["stock"] })),
+    ids.map((id) => ({
+      id,
+      name: "orders",
+      participants: ["accounts", "stock"],
+      pending: ["stock"],
+    })),
   );
   await recover();
   expect((await run("two-phase")).stdout).toBe("All decided transactions are finished.\n");
@@ -105,20 +110,20 @@ test("quorate status and quorate report count the transactions that have been wa
   expect((await run("status")).stdout).not.toContain("two-phase");
 });
 
-test("the metrics have the number of unfinished transactions, and the oldest decision for each source", async () => {
+test("the metrics have the number of unfinished transactions, and the oldest decision for each participant", async () => {
   const { client, metrics, recover } = await startShop();
   const [oldest] = await listTwoPhase(client);
   const lines = async () => (await metrics()).match(/^quorate_two_phase_(unfinished|oldest).*/gm);
 
   expect(await lines()).toEqual([
     "quorate_two_phase_unfinished{} 2",
-    `quorate_two_phase_oldest_timestamp_seconds{name="orders",source="stock"} ${Number(oldest?.decidedAt) / 1000}`,
+    `quorate_two_phase_oldest_timestamp_seconds{name="orders",participant="stock"} ${Number(oldest?.decidedAt) / 1000}`,
   ]);
   await recover();
   expect(await lines()).toEqual(["quorate_two_phase_unfinished{} 0"]);
 });
 
-test("the page shows the transactions that wait for a source, until they are finished", async ({
+test("the page shows the transactions that wait for a participant, until they are finished", async ({
   skip,
 }) => {
   skip(CHROMIUM === undefined, WHY_NOT);

@@ -4,7 +4,7 @@
  */
 
 import type { Clock } from "../../../../../src/raft/interfaces/clock.ts";
-import type { TwoPhaseSource } from "../../../../../src/store/two-phase/source.ts";
+import type { TwoPhaseParticipant } from "../../../../../src/store/two-phase/participant.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { KIND, type Scheduler } from "../../../engine/scheduler.ts";
 import type { Rng } from "../../../util/random.ts";
@@ -20,7 +20,7 @@ type ChangeState = "prepared" | "committed" | "aborted";
 export interface Order {
   readonly id: string;
   /** The databases that its function wants to change. */
-  readonly sources: readonly string[];
+  readonly participants: readonly string[];
   /** By database. A database is missing until `prepare` arrives. */
   readonly states: Map<string, ChangeState>;
   /** Set by the checks. It outlives the cluster that has decided. */
@@ -64,7 +64,7 @@ export class Databases {
   }
 
   /** Returns the connection of a process to a database. */
-  connect(name: string, caller: Caller): TwoPhaseSource {
+  connect(name: string, caller: Caller): TwoPhaseParticipant {
     const change = async (id: string, from: ChangeState | undefined, to: ChangeState) => {
       const order = this.#orderOf(id);
       if (!caller.survives()) await never();

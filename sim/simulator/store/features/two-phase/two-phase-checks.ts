@@ -70,8 +70,8 @@ export class TwoPhaseChecks {
   }
 
   #check(order: Order): void {
-    const { sources, states, isDecided, told } = order;
-    const all = sources.map((name) => states.get(name));
+    const { participants, states, isDecided, told } = order;
+    const all = participants.map((name) => states.get(name));
     const lacksDecision = !isDecided && this.#hasBegunHere(order);
     if (all.includes("committed") && (all.includes("aborted") || lacksDecision))
       this.#report("atomic-two-phase", order, "is committed in a database, but not everywhere");
@@ -82,7 +82,7 @@ export class TwoPhaseChecks {
       if (isDecided) this.#report("true-two-phase-outcome", order, "was rejected");
     } else if (
       lacksDecision ||
-      sources.some((name) => !told.pending.includes(name) && states.get(name) !== "committed")
+      participants.some((name) => !told.pending.includes(name) && states.get(name) !== "committed")
     )
       this.#report(
         "true-two-phase-outcome",
@@ -102,8 +102,8 @@ export class TwoPhaseChecks {
     return isObject(record) && record["state"] === "committed";
   }
 
-  #report(property: string, { id, sources, states, isDecided }: Order, text: string): void {
-    const places = sources.map((name) => `${states.get(name) ?? "not prepared"} in ${name}`);
+  #report(property: string, { id, participants, states, isDecided }: Order, text: string): void {
+    const places = participants.map((name) => `${states.get(name) ?? "not prepared"} in ${name}`);
     const state = [isDecided ? "decided" : "not decided", ...places].join(", ");
     this.#ghost.report(property, `the transaction ${id} ${text}: it is ${state}`, undefined);
   }

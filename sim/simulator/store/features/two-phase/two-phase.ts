@@ -94,7 +94,7 @@ async function recoverOnly(process: Process): Promise<Step> {
 async function order(process: Process, orders: TwoPhase): Promise<Step> {
   const { clock, rng, record } = process;
   const databases = process.shared(Databases);
-  const sources = rng.shuffled(DATABASES).slice(0, rng.chance(100_000) ? 1 : 2);
+  const participants = rng.shuffled(DATABASES).slice(0, rng.chance(100_000) ? 1 : 2);
   const flaw = rng.chance(250_000)
     ? rng.pick(["throws", "ignores", "does-not-wait"] as const)
     : "none";
@@ -103,14 +103,14 @@ async function order(process: Process, orders: TwoPhase): Promise<Step> {
     const { id } = tx;
     if (own !== undefined || databases.orders.has(id))
       record(broken("true-two-phase-outcome", `repeats ${id}`));
-    own = { id, sources, states: new Map(), isDecided: false };
+    own = { id, participants, states: new Map(), isDecided: false };
     databases.orders.set(id, own);
     record(about([own], `begins ${id}`));
     tx.increment(counterOfOrder(id));
-    const prepare = (source: string) => tx.prepare(source, () => undefined);
-    if (flaw === "does-not-wait") for (const source of sources) void prepare(source);
-    else if (flaw === "ignores") await Promise.allSettled(sources.map(prepare));
-    else for (const source of sources) await prepare(source);
+    const prepare = (participant: string) => tx.prepare(participant, () => undefined);
+    if (flaw === "does-not-wait") for (const participant of participants) void prepare(participant);
+    else if (flaw === "ignores") await Promise.allSettled(participants.map(prepare));
+    else for (const participant of participants) await prepare(participant);
     if (rng.chance(300_000)) await pause(clock, rng.below(200));
     if (flaw === "throws") throw new Error("the function gives up");
   };
@@ -138,8 +138,10 @@ function ordersOf(
   const onChange = (changed: Order, text: string): void => record(about([changed], text));
   const onGivenUp = (left: Order): void => record(about([left], `gives up ${left.id}`, "given-up"));
   const caller = { clock, rng, ending, survives, onChange, onGivenUp };
-  const sources = names.map((name) => [name, shared(Databases).connect(name, caller)] as const);
-  return coordinator(store, "orders", Object.fromEntries(sources));
+  const participants = names.map(
+    (name) => [name, shared(Databases).connect(name, caller)] as const,
+  );
+  return coordinator(store, "orders", Object.fromEntries(participants));
 }
 
 function about(orders: readonly Order[], text: string, news: News = "changed"): Step {

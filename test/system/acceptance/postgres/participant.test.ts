@@ -1,10 +1,10 @@
-/** Tests `postgresSource` against real servers. */
+/** Tests `postgresParticipant` against real servers. */
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Client, Pool, type PoolClient, type PoolConfig } from "pg";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { postgresSource } from "../../../../src/store/two-phase/index.ts";
+import { postgresParticipant } from "../../../../src/store/two-phase/index.ts";
 import { PostgresServer, startPostgres } from "./server.ts";
 
 const LONG_TIMEOUT_MS = 30_000;
@@ -22,7 +22,7 @@ beforeAll(async () => {
 });
 afterAll(() => server.stop());
 
-/** Creates a database with a counter, and a source for it. */
+/** Creates a database with a counter, and a participant for it. */
 async function database(config: PoolConfig = {}, host = server) {
   const name = await host.createDatabase();
   const column = (text: string) => host.column(text, name);
@@ -35,36 +35,36 @@ async function database(config: PoolConfig = {}, host = server) {
       const text = `select pid from pg_stat_activity where datname = '${name}' and wait_event_type = 'Lock'`;
       expect(await column(text)).toHaveLength(expected);
     }, LONG_TIMEOUT_MS);
-  return { name, pool, source: postgresSource(pool), column, count, untilWaiting };
+  return { name, pool, participant: postgresParticipant(pool), column, count, untilWaiting };
 }
 
 test("a prepared change takes effect with commit and not with abort, and both can be repeated", async () => {
-  const { source, count } = await database();
+  const { participant, count } = await database();
   const odd = String.raw`it's a \ and a :`;
 
-  await source.prepare(odd, increment, never);
-  expect([await source.prepared(), await count()]).toEqual([[odd], 0]);
-  await source.commit(odd);
-  await source.commit(odd);
-  await source.prepare("b", increment, never);
-  await source.abort("b");
-  await source.abort("b");
+  await participant.prepare(odd, increment, never);
+  expect([await participant.prepared(), await count()]).toEqual([[odd], 0]);
+  await participant.commit(odd);
+  await participant.commit(odd);
+  await participant.prepare("b", increment, never);
+  await participant.abort("b");
+  await participant.abort("b");
 
-  expect([await source.prepared(), await count()]).toEqual([[], 1]);
+  expect([await participant.prepared(), await count()]).toEqual([[], 1]);
 });
 
 test("prepare rejects if the work has caught the error of a statement, or has ended the transaction", async () => {
-  const { source, count } = await database();
+  const { participant, count } = await database();
 
   for (const last of ["select 1 / 0", "rollback"]) {
     const work = (db: PoolClient) => increment(db).then(() => db.query(last).catch(nothing));
-    await expect(source.prepare("a", work, never)).rejects.toMatchObject({
+    await expect(participant.prepare("a", work, never)).rejects.toMatchObject({
       code: "RAFT_NOT_PREPARED",
       message: expect.stringContaining("has prepared nothing"),
     });
   }
 
-  expect([await source.prepared(), await count()]).toEqual([[], 0]);
+  expect([await participant.prepared(), await count()]).toEqual([[], 0]);
 });
 
 test.each([
@@ -82,7 +82,7 @@ test.each([
   String.raw`select '\'; commit`,
   String.raw`select '\', e'''\''; commit`,
 ])("two-phase rule 13: nothing is committed if the work sends %j", async (text) => {
-  const { source, column, count } = await database();
+  const { participant, column, count } = await database();
   const ways = [
     (db: PoolClient) => db.query(text),
     (db: PoolClient) => db.query({ text }).catch(() => increment(db).catch(nothing)),
@@ -91,7 +91,7 @@ test.each([
 
   for (const send of ways) {
     const work = (db: PoolClient) => increment(db).then((): unknown => send(db));
-    await expect(source.prepare("a", work, never)).rejects.toThrow("transaction() of an ORM");
+    await expect(participant.prepare("a", work, never)).rejects.toThrow("transaction() of an ORM");
   }
 
   const prepared = "select gid from pg_prepared_xacts where database = current_database()";
@@ -99,10 +99,10 @@ test.each([
 });
 
 test("a library that takes the connection for its options fails with an error that says what to do", async () => {
-  const { source, count } = await database();
+  const { participant, count } = await database();
 
   // The adapter of Prisma does this with all that is not a Pool.
-  const prepared = source.prepare(
+  const prepared = participant.prepare(
     "a",
     (db) => increment(db).then(() => new Pool(db as object).query("select 1")),
     never,
@@ -113,11 +113,11 @@ test("a library that takes the connection for its options fails with an error th
     message: expect.stringContaining("give it a Pool"),
   });
 
-  expect([await source.prepared(), await count()]).toEqual([[], 0]);
+  expect([await participant.prepared(), await count()]).toEqual([[], 0]);
 });
 
 test("two-phase rule 13: the work can use savepoints, and the word commit in texts and comments", async () => {
-  const { source, count } = await database();
+  const { participant, count } = await database();
   const texts = [
     "savepoint s; update counter set n = 7; rollback to s; rollback work to s",
     `select '; commit', 1 as "; end", case when true then 1 end -- ; abort`,
@@ -129,8 +129,8 @@ test("two-phase rule 13: the work can use savepoints, and the word commit in tex
     for (const text of texts) await db.query(text);
   };
 
-  await source.prepare("a", work, never);
-  await source.commit("a");
+  await participant.prepare("a", work, never);
+  await participant.commit("a");
 
   expect(await count()).toBe(1);
 });
@@ -138,7 +138,7 @@ test("two-phase rule 13: the work can use savepoints, and the word commit in tex
 test.each(["pool", "work"])(
   "two-phase rule 13: a backslash hides no commit if the %s has turned off standard_conforming_strings",
   async (place) => {
-    const { pool, source, count } = await database({ max: 1 });
+    const { pool, participant, count } = await database({ max: 1 });
     const setting = "set standard_conforming_strings = off";
     if (place === "pool") await pool.query(setting);
     const work = async (db: PoolClient) => {
@@ -146,14 +146,14 @@ test.each(["pool", "work"])(
       await db.query(String.raw`update counter set n = 1; select '\''; commit`);
     };
 
-    await expect(source.prepare("a", work, never)).rejects.toThrow("transaction() of an ORM");
+    await expect(participant.prepare("a", work, never)).rejects.toThrow("transaction() of an ORM");
 
     expect(await count()).toBe(0);
   },
 );
 
 test("two-phase rule 13: the work cannot release its connection, or use it after its end", async () => {
-  const { pool, source, count } = await database();
+  const { pool, participant, count } = await database();
   let kept: PoolClient | undefined;
   const work = async (db: PoolClient) => {
     await increment((kept = db));
@@ -161,8 +161,8 @@ test("two-phase rule 13: the work cannot release its connection, or use it after
     await pool.query("commit");
   };
 
-  await source.prepare("a", work, never);
-  await source.abort("a");
+  await participant.prepare("a", work, never);
+  await participant.abort("a");
 
   await expect(kept && increment(kept)).rejects.toThrow("await each query");
   expect(await count()).toBe(0);
@@ -180,7 +180,7 @@ test.each([
   "rollback; begin; update counter set n = 1; commit; begin; select 1 / 0",
 ])("two-phase rule 13: the outcome is unknown if the work gets %j past its view", async (text) => {
   for (const then of ["returns", "throws", "hangs"]) {
-    const { source, count } = await database();
+    const { participant, count } = await database();
     const stop = new AbortController();
     const work = async (db: PoolClient) => {
       await increment(db);
@@ -189,60 +189,64 @@ test.each([
       if (then === "hangs") await new Promise(() => stop.abort());
     };
 
-    const error = await source.prepare("a", work, stop.signal).catch((cause: unknown) => cause);
+    const error = await participant
+      .prepare("a", work, stop.signal)
+      .catch((cause: unknown) => cause);
 
     expect(error, then).toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown" });
-    expect([await source.prepared(), await count()]).toEqual([[], 1]);
+    expect([await participant.prepared(), await count()]).toEqual([[], 1]);
   }
 });
 
 test.each(["commit", "commit and chain"])(
   "two-phase rule 13: the answer of the server reveals a %j that the view has overlooked",
   async (text) => {
-    const { source, count } = await database();
+    const { participant, count } = await database();
     const work = async (db: PoolClient) => {
       await db.query("select set_config('standard_conforming' || '_strings', 'off', false)");
       await db.query(String.raw`update counter set n = 1; select '\''; ${text}`);
       throw new Error("sold out");
     };
 
-    await expect(source.prepare("a", work, never)).rejects.toMatchObject({ outcome: "unknown" });
+    await expect(participant.prepare("a", work, never)).rejects.toMatchObject({
+      outcome: "unknown",
+    });
 
     expect(await count()).toBe(1);
   },
 );
 
 test("two-phase rule 13: a transaction that the work has begun itself is not prepared", async () => {
-  const { source } = await database();
-  const prepared = source.prepare("a", (db) => bypass(db, "rollback and chain"), never);
+  const { participant } = await database();
+  const prepared = participant.prepare("a", (db) => bypass(db, "rollback and chain"), never);
 
   await expect(prepared).rejects.toThrow("had already ended");
 
-  expect(await source.prepared()).toEqual([]);
+  expect(await participant.prepared()).toEqual([]);
 });
 
 test("two-phase rule 13: the outcome is unknown if a commit is in flight when the connection is closed", async () => {
-  const { source, count, untilWaiting } = await database();
-  await source.prepare("a", increment, never);
+  const { participant, count, untilWaiting } = await database();
+  await participant.prepare("a", increment, never);
   const stop = new AbortController();
   const text = "update counter set n = 7; commit";
   const work = (db: PoolClient) => Promise.all([db.query("select 1"), bypass(db, text), hang(db)]);
-  const error = source.prepare("b", work, stop.signal).catch((cause: unknown) => cause);
+  const error = participant.prepare("b", work, stop.signal).catch((cause: unknown) => cause);
   await untilWaiting(1);
 
   stop.abort();
 
   expect(await error).toMatchObject({ outcome: "unknown" });
-  await source.abort("a");
+  await participant.abort("a");
   await vi.waitFor(async () => expect(await count()).toBe(7), LONG_TIMEOUT_MS);
 });
 
 test("two-phase rule 13: a harmless statement in flight leaves no doubt, also if it was queued", async () => {
-  const { source, untilWaiting } = await database();
-  await source.prepare("a", increment, never);
+  const { participant, untilWaiting } = await database();
+  await participant.prepare("a", increment, never);
   const stop = new AbortController();
   const work = (db: PoolClient) => Promise.all([db.query("select 1"), increment(db)]);
-  const error = source.prepare("b", work, stop.signal).catch((cause: unknown) => cause);
+  const error = participant.prepare("b", work, stop.signal).catch((cause: unknown) => cause);
   await untilWaiting(1);
 
   stop.abort("enough");
@@ -260,71 +264,71 @@ test.each([
 ])(
   "two-phase rule 14: a change commits and aborts after %j, if the pool of %s begins with %j",
   async (statement, user, first) => {
-    const { pool, source, column, count } = await database({ user, max: 1 });
+    const { pool, participant, column, count } = await database({ user, max: 1 });
     await column("grant all on counter to public");
     await pool.query(first);
     const who = async () => (await pool.query<object>("select session_user, current_user")).rows;
     const before = await who();
     const work = (db: PoolClient) => db.query(statement).then(() => increment(db));
 
-    await source.prepare("a", work, never);
-    await source.commit("a");
-    await source.prepare("b", work, never);
-    await source.abort("b");
+    await participant.prepare("a", work, never);
+    await participant.commit("a");
+    await participant.prepare("b", work, never);
+    await participant.abort("b");
 
-    expect([await source.prepared(), await count(), await who()]).toEqual([[], 1, before]);
+    expect([await participant.prepared(), await count(), await who()]).toEqual([[], 1, before]);
   },
 );
 
 test("two-phase rule 14: deferred triggers run with the role that the work has chosen", async () => {
-  const { source, column } = await database({ user: "app" });
+  const { participant, column } = await database({ user: "app" });
   await column(`create table seen (name text); grant all on counter, seen to public;
     create function note() returns trigger language plpgsql
       as 'begin insert into seen values (current_user); return null; end';
     create constraint trigger noting after update on counter initially deferred
       for each row execute function note()`);
 
-  await source.prepare(
+  await participant.prepare(
     "a",
     (db) => db.query("set local role tenant; update counter set n = 1"),
     never,
   );
-  await source.commit("a");
+  await participant.commit("a");
 
   expect(await column("select name from seen")).toEqual(["tenant"]);
 });
 
 test("all of many concurrent commits of one change resolve", async () => {
-  const { source, count } = await database();
+  const { participant, count } = await database();
 
   for (let round = 0; round < 20; round += 1) {
-    await source.prepare(`${round}`, increment, never);
-    await Promise.all(Array.from({ length: 8 }, () => source.commit(`${round}`)));
+    await participant.prepare(`${round}`, increment, never);
+    await Promise.all(Array.from({ length: 8 }, () => participant.commit(`${round}`)));
   }
 
   expect(await count()).toBe(20);
 });
 
 test("commit resolves if another process ends the change between the lookup and the statement", async () => {
-  const { name, source, count } = await database();
-  await source.prepare("a", increment, never);
+  const { name, participant, count } = await database();
+  await participant.prepare("a", increment, never);
   const late = server.pool({ database: name }).on("connect", (db) => {
     const query = db.query.bind(db) as (text: string) => Promise<unknown>;
     const overtaken = async (text: string) => {
-      if (text.startsWith("COMMIT")) await source.commit("a");
+      if (text.startsWith("COMMIT")) await participant.commit("a");
       return query(text);
     };
     Object.assign(db, { query: overtaken });
   });
 
-  await postgresSource(late).commit("a");
+  await postgresParticipant(late).commit("a");
 
   expect(await count()).toBe(1);
 });
 
 test("commit and abort reject for a user without the right, and if the error 42704 is about the connection", async () => {
-  const { name, source, column } = await database();
-  await source.prepare("a", increment, never);
+  const { name, participant, column } = await database();
+  await participant.prepare("a", increment, never);
   await column("create role stranger login");
 
   for (const [config, code] of [
@@ -332,46 +336,49 @@ test("commit and abort reject for a user without the right, and if the error 427
     // PostgreSQL 15 refuses an unknown setting with the same code as an unknown prepared transaction.
     [{ options: "-c misspelled=1" }, "42704"],
   ] as const) {
-    const other = postgresSource(server.pool({ database: name, ...config }));
+    const other = postgresParticipant(server.pool({ database: name, ...config }));
     await expect(other.commit("a")).rejects.toMatchObject({ code });
     await expect(other.abort("a")).rejects.toMatchObject({ code });
   }
 
-  expect(await source.prepared()).toEqual(["a"]);
+  expect(await participant.prepared()).toEqual(["a"]);
 });
 
 test("two databases of one server prepare the same id, and each lists and ends only its own", async () => {
   const [first, second] = [await database(), await database()];
   await first.column("begin; prepare transaction 'of another program'");
-  await first.source.prepare("a", increment, never);
-  await second.source.prepare("a", increment, never);
+  await first.participant.prepare("a", increment, never);
+  await second.participant.prepare("a", increment, never);
 
-  await first.source.commit("a");
+  await first.participant.commit("a");
 
-  expect([await first.source.prepared(), await second.source.prepared()]).toEqual([[], ["a"]]);
+  expect([await first.participant.prepared(), await second.participant.prepared()]).toEqual([
+    [],
+    ["a"],
+  ]);
   expect([await first.count(), await second.count()]).toEqual([1, 0]);
 });
 
-test("two sources in one database prepare the same id", async () => {
-  const { pool, source, column } = await database();
-  const sources = [source, postgresSource(pool)];
-  for (const each of sources)
+test("two participants in one database prepare the same id", async () => {
+  const { pool, participant, column } = await database();
+  const participants = [participant, postgresParticipant(pool)];
+  for (const each of participants)
     await each.prepare("a", (db) => db.query("insert into counter values (1)"), never);
-  expect(await source.prepared()).toEqual(["a"]);
+  expect(await participant.prepared()).toEqual(["a"]);
 
-  await Promise.all(sources.map((each) => each.commit("a")));
+  await Promise.all(participants.map((each) => each.commit("a")));
 
   expect(await column("select n from counter order by n")).toEqual([0, 1, 1]);
 });
 
 test("the server ends a deadlock across two databases when the time is over", async () => {
   const [first, second] = [await database(), await database()];
-  await first.source.prepare("a", increment, never);
-  await second.source.prepare("b", increment, never);
+  await first.participant.prepare("a", increment, never);
+  await second.participant.prepare("b", increment, never);
 
   const results = await Promise.allSettled([
-    second.source.prepare("a", increment, never, 1000),
-    first.source.prepare("b", increment, never, 1000),
+    second.participant.prepare("a", increment, never, 1000),
+    first.participant.prepare("b", increment, never, 1000),
   ]);
 
   const timedOut = { reason: { message: expect.stringContaining("timeout") } };
@@ -379,7 +386,7 @@ test("the server ends a deadlock across two databases when the time is over", as
 });
 
 test("the limits are the remaining time, end with the transaction, and let the work choose the isolation level", async () => {
-  const { pool, source } = await database({ max: 1 });
+  const { pool, participant } = await database({ max: 1 });
   const text = `select setting::int from pg_settings
     where name in ('lock_timeout', 'statement_timeout', 'idle_in_transaction_session_timeout')`;
   const limits = async (db: Pick<PoolClient, "query">) =>
@@ -391,41 +398,41 @@ test("the limits are the remaining time, end with the transaction, and let the w
     expect(await limits(db)).toEqual([5, 5, 5]);
   };
 
-  await source.prepare("a", work, never, 5 * 60_000);
+  await participant.prepare("a", work, never, 5 * 60_000);
 
   expect(pool.idleCount).toBe(1);
   expect(await limits(pool)).toEqual([0, 0, 0]);
 });
 
 test("the server frees the rows of work that does not continue", async () => {
-  const { source, column, count } = await database();
+  const { participant, column, count } = await database();
 
-  await expect(source.prepare("a", hang, never, 1000)).rejects.toThrow("timeout");
+  await expect(participant.prepare("a", hang, never, 1000)).rejects.toThrow("timeout");
 
   await column("update counter set n = n + 10");
   expect(await count()).toBe(10);
 });
 
 test("a connection is closed after its work has failed, so that a late query changes nothing", async () => {
-  const { pool, source, count } = await database();
+  const { pool, participant, count } = await database();
   let kept: PoolClient | undefined;
   const work = async (db: PoolClient) => {
     await increment((kept = db));
     throw new Error("sold out");
   };
 
-  await expect(source.prepare("a", work, never)).rejects.toThrow("sold out");
+  await expect(participant.prepare("a", work, never)).rejects.toThrow("sold out");
 
   await expect(kept && increment(kept)).rejects.toThrow("closed");
   expect([pool.totalCount, await count()]).toEqual([0, 0]);
 });
 
 test("an aborted prepare rejects at once, whether it waits for a row or for a connection", async () => {
-  const { pool, source, count, untilWaiting } = await database({ max: 2 });
-  await source.prepare("a", increment, never);
+  const { pool, participant, count, untilWaiting } = await database({ max: 2 });
+  await participant.prepare("a", increment, never);
   const stop = new AbortController();
   const results = Promise.allSettled(
-    ["b", "c"].map((id) => source.prepare(id, increment, stop.signal)),
+    ["b", "c"].map((id) => participant.prepare(id, increment, stop.signal)),
   );
   await untilWaiting(1);
 
@@ -433,9 +440,9 @@ test("an aborted prepare rejects at once, whether it waits for a row or for a co
 
   expect(await results).toMatchObject([{ reason: "enough" }, { reason: "enough" }]);
   await vi.waitFor(() => expect(pool.totalCount).toBe(0), LONG_TIMEOUT_MS);
-  await source.commit("a");
-  await source.prepare("d", increment, never);
-  expect([await source.prepared(), await count()]).toEqual([["d"], 1]);
+  await participant.commit("a");
+  await participant.prepare("d", increment, never);
+  expect([await participant.prepared(), await count()]).toEqual([["d"], 1]);
 });
 
 test("a commit gets a connection although more transactions wait for its row than the pool has connections", async () => {
@@ -443,9 +450,9 @@ test("a commit gets a connection although more transactions wait for its row tha
 
   await Promise.all(
     Array.from({ length: 20 }, async (_, id) => {
-      const source = postgresSource(pool);
-      await source.prepare(`${id}`, increment, never);
-      await source.commit(`${id}`);
+      const participant = postgresParticipant(pool);
+      await participant.prepare(`${id}`, increment, never);
+      await participant.commit(`${id}`);
     }),
   );
 
@@ -453,13 +460,13 @@ test("a commit gets a connection although more transactions wait for its row tha
 });
 
 test("a server that hangs gets a limited number of requests, and all calls reject with their signal", async () => {
-  const { pool, source } = await database({ max: 2 });
-  await source.prepare("a", increment, never);
+  const { pool, participant } = await database({ max: 2 });
+  await participant.prepare("a", increment, never);
   server.signal("SIGSTOP");
   const stop = new AbortController();
   try {
     const results = Promise.allSettled(
-      Array.from({ length: 20 }, () => source.commit("a", stop.signal)),
+      Array.from({ length: 20 }, () => participant.commit("a", stop.signal)),
     );
     await vi.waitFor(() => expect(pool.totalCount).toBe(2), LONG_TIMEOUT_MS);
     stop.abort("late");
@@ -470,45 +477,45 @@ test("a server that hangs gets a limited number of requests, and all calls rejec
   } finally {
     server.signal("SIGCONT");
   }
-  await source.commit("a");
-  expect(await source.prepared()).toEqual([]);
+  await participant.commit("a");
+  expect(await participant.prepared()).toEqual([]);
 });
 
 test("a crash of the server loses no prepared change and does not end the process, and a standby confirms nothing", async () => {
   const own = await startPostgres();
-  const { name, source, count } = await database({}, own);
-  await source.prepare("a", increment, never);
+  const { name, participant, count } = await database({}, own);
+  await participant.prepare("a", increment, never);
   // This leaves an idle connection in the pool, next to the one that is in use.
-  await Promise.all([source.prepared(), source.prepared()]);
+  await Promise.all([participant.prepared(), participant.prepared()]);
 
-  await expect(source.prepare("b", () => own.kill(), never)).rejects.toThrow(
+  await expect(participant.prepare("b", () => own.kill(), never)).rejects.toThrow(
     /terminat|ECONN|EPIPE|not queryable/,
   );
-  await expect(source.commit("a")).rejects.toThrow(/terminat|ECONN|EPIPE|not queryable/);
+  await expect(participant.commit("a")).rejects.toThrow(/terminat|ECONN|EPIPE|not queryable/);
 
   await own.kill();
   writeFileSync(join(own.data, "standby.signal"), "");
   await own.launch();
-  await expect(source.commit("a")).rejects.toThrow("standby");
-  await expect(source.prepared()).rejects.toThrow("standby");
+  await expect(participant.commit("a")).rejects.toThrow("standby");
+  await expect(participant.prepared()).rejects.toThrow("standby");
   await own.column("select pg_promote()", name);
-  expect(await source.prepared()).toEqual(["a"]);
-  await source.commit("a");
+  expect(await participant.prepared()).toEqual(["a"]);
+  await participant.commit("a");
   expect(await count()).toBe(1);
 });
 
 test("the error of a server with the default of max_prepared_transactions says what to do", async () => {
   const pool = (await startPostgres({ max_prepared_transactions: 0 })).pool();
 
-  await expect(postgresSource(pool).prepare("a", nothing, never)).rejects.toMatchObject({
+  await expect(postgresParticipant(pool).prepare("a", nothing, never)).rejects.toMatchObject({
     code: "RAFT_NOT_PREPARED",
     message: expect.stringMatching(/max_prepared_transactions .* default is 0.* restart/),
   });
 });
 
-test("postgresSource refuses anything but a pool", () => {
+test("postgresParticipant refuses anything but a pool", () => {
   for (const wrong of [new Client(), {}, undefined]) {
-    expect(() => postgresSource(wrong as never)).toThrow(
+    expect(() => postgresParticipant(wrong as never)).toThrow(
       expect.objectContaining({ code: "RAFT_INVALID_OPTION" }),
     );
   }

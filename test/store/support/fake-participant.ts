@@ -1,11 +1,11 @@
-/** A source for two-phase commit in memory, whose calls a test can delay or fail. */
+/** A participant for two-phase commit in memory, whose calls a test can delay or fail. */
 
-import type { TwoPhaseSource } from "../../../src/store/two-phase/index.ts";
+import type { TwoPhaseParticipant } from "../../../src/store/two-phase/index.ts";
 
 type Method = "prepare" | "commit" | "abort" | "prepared";
 
 /** Its connection is the list of rows that a change adds. */
-export class FakeSource implements TwoPhaseSource<string[]> {
+export class FakeParticipant implements TwoPhaseParticipant<string[]> {
   /** The committed rows. */
   readonly rows: string[] = [];
   /** The rows of each prepared change. */

@@ -2,17 +2,17 @@
 
 /**
  * A database that can prepare a change, and commit or abort it later, also at the request of another process. `Connection` is the type of
- * the object through which `work` makes the change. Each transaction has an id of at most 64 lowercase letters and digits. All its sources
+ * the object through which `work` makes the change. Each transaction has an id of at most 64 lowercase letters and digits. All its participants
  * get this id.
  *
- * A source must never end a prepared change by itself, for example after a timeout. Each `signal` aborts when the caller stops waiting.
+ * A participant must never end a prepared change by itself, for example after a timeout. Each `signal` aborts when the caller stops waiting.
  */
-export interface TwoPhaseSource<Connection = unknown> {
+export interface TwoPhaseParticipant<Connection = unknown> {
   /**
-   * Runs `work` and prepares its change. If this resolves, the change survives a crash of the source, and `commit` cannot be refused. Rejects if
+   * Runs `work` and prepares its change. If this resolves, the change survives a crash of the participant, and `commit` cannot be refused. Rejects if
    * `work` does. `timeoutMs` is the time that is left, as a positive integer.
    *
-   * The source must prevent `work` from committing. If `work` may have committed anyway, reject with `RAFT_NOT_PREPARED` and the outcome
+   * The participant must prevent `work` from committing. If `work` may have committed anyway, reject with `RAFT_NOT_PREPARED` and the outcome
    * `"unknown"`. Once `work` was called, settle within 2 seconds after `signal` aborts. Otherwise the outcome is also `"unknown"`.
    */
   prepare(
@@ -34,5 +34,5 @@ export interface TwoPhaseSource<Connection = unknown> {
   manualCommands?(id: string): string;
 }
 
-/** Sources by their names. A name must mean the same database in every process. */
-export type TwoPhaseSources = Readonly<Record<string, TwoPhaseSource>>;
+/** Participants by their names. A name must mean the same database in every process. */
+export type TwoPhaseParticipants = Readonly<Record<string, TwoPhaseParticipant>>;
