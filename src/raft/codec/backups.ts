@@ -8,7 +8,7 @@ import { encodeBlocks } from "./blocks.ts";
 import { encode } from "./msgpack.ts";
 
 export const FORMAT = "quorate-backup";
-export const VERSION = 13;
+export const VERSION = 14;
 
 /** Encodes a backup as a stream of bytes in the backup file format, for a pipe or an upload. */
 export function encodeBackup(backup: Backup): AsyncIterable<Uint8Array> {

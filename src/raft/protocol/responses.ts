@@ -32,7 +32,7 @@ import { oneOf, optional } from "../util/check-options.ts";
 import { SHED } from "../util/load-shedding.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
-export const PROTOCOL_VERSION: number = 18;
+export const PROTOCOL_VERSION: number = 19;
 
 /** Maximum size of a frame with several requests or responses, in bytes. A frame with only one can be larger. */
 export const TARGET_FRAME_BYTES: number = 128 * 1024;

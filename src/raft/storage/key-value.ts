@@ -48,7 +48,7 @@ interface Head {
   readonly garbage: { from: LogIndex; readonly to: LogIndex }[];
 }
 
-const VERSION = 2;
+const VERSION = 3;
 const MAX_READ_KEYS = 256;
 
 /** A write deletes this many compacted entries, and as many more as it has changes. To delete all at once would delay commands. */

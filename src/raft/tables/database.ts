@@ -31,7 +31,7 @@ import {
   type TableStore,
 } from "./records.ts";
 
-export const VERSION = 6;
+export const VERSION = 7;
 
 /** Prefix of the paths of staged changes. It sorts after the names of all tables. */
 export const STAGED = "~";

@@ -225,14 +225,14 @@ describe("snapshots", () => {
   test("rule 56: restoring a snapshot of another version or state machine fails and changes nothing", async () => {
     const machine = new StoreMachine();
     apply(machine, 1, { type: "put", key: "k", value: "v" });
-    const other = machine.restore(blocks(["quorate-tables", 5]));
+    const other = machine.restore(blocks(["quorate-tables", 6]));
     await expect(other).rejects.toMatchObject({
       code: "RAFT_FORMAT_VERSION",
-      message: expect.stringContaining("version 5") as string,
+      message: expect.stringContaining("version 6") as string,
     });
     const foreign = machine.restore(blocks(["something else", 1, 0]));
     await expect(foreign).rejects.toMatchObject({ code: "RAFT_FORMAT_VERSION" });
-    const newer = machine.restore(blocks(["quorate-tables", 4], ["other/a", encode(1)], []));
+    const newer = machine.restore(blocks(["quorate-tables", 5], ["other/a", encode(1)], []));
     await expect(newer).rejects.toMatchObject({
       code: "RAFT_FORMAT_VERSION",
       message: expect.stringContaining('"other"') as string,
@@ -246,7 +246,7 @@ describe("snapshots", () => {
     const bytes = Buffer.concat(await collect(source.snapshot()));
     const machine = new StoreMachine();
     apply(machine, 1, { type: "put", key: "k", value: "v" });
-    const header = ["quorate-tables", 4];
+    const header = ["quorate-tables", 5];
     const one = encode([1, 1]);
     const [first, , ...rest] = await collect(blocks(header, ["keys/a", one], ["keys/b", one], []));
     for (const wrong of [

@@ -30,7 +30,7 @@ import type {
 /** Space in bytes for the header of a segment. It is a whole page, so that no later write touches the header. */
 export const HEADER_BYTES = 4096;
 /** Version of the files of the log. A build with a higher version must still read this version; see docs/reference/versions.md. */
-const VERSION = 23;
+const VERSION = 24;
 const RECORD_HEADER_BYTES = 24;
 const ALIGNMENT = 8;
 const ZEROS = Buffer.alloc(64 * 1024);
