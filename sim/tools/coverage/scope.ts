@@ -75,62 +75,64 @@ export function canBeSimulated(path: string): boolean {
 /** The functions that the seeds need not call, by reason. Each entry is `FILE: NAME, NAME;`. The name `*` is a file that no seed loads. */
 const NOT_CALLED: Readonly<Record<string, string>> = {
   "only runs after a broken invariant": `
-    raft/core/assert: InvariantViolation, unreachable; store/state/store: broadcast, finish-call;`,
+    raft/core/assert: InvariantViolation, unreachable; store/state/store: broadcast;`,
   "only checks options, or reports a wrong option or installation": `
-    raft/core/options: format; raft/errors: cannotLoad; raft/definition/definition: previous;
-    raft/node/node: close; raft/node/options: nameIn; raft/storage/checks: alreadyOpened;
-    store/protocol/cron-fields: problemWith; store/protocol/indexes: tooManyValues;`,
+    raft/core/options: format; raft/definition/definition: previous; raft/errors: cannotLoad; raft/node/node: close;
+    raft/node/options: nameIn; raft/storage/checks: alreadyOpened; store/protocol/cron-fields: problemWith;
+    store/protocol/indexes: tooManyValues;`,
   "only gives types, or completes an interface": `
     raft/client/member-client: close; raft/definition/definition: defineState; store/member/state-machine: apply;`,
   "only the model checker, `simulate`, tests or users of `quorate/core` call it": `
-    raft/core/log: storedStateOf; raft/core/raft: clone; raft/core/state: clone; raft/node/node: submit;
-    raft/node/snapshots/taker: get size; raft/util/scope: renew;`,
+    raft/core/log: storedStateOf; raft/core/raft: clone; raft/core/state: clone; raft/definition/json-state: version;
+    raft/node/node: submit; raft/node/snapshots/taker: get size; raft/util/scope: renew;`,
   "only HTTP, metrics, Keyv, session libraries or the command line call it": `
     raft/node/events: get #name, #publishTurn; raft/tables/records: recordsInSnapshot; raft/util/logging: publicText;
     store/adapters/order: runAlone, idle; store/adapters/sessions: toJSON;
     store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, exactJson;`,
-  "only `connect`, `embed` or `replicate` call it, in a real process": `
-    raft/util/logging: lineLogger, escaping, skipJsonWarning; store/client/client: connect;
-    store/client/jobs/unhandled-rejections: onUnhandled; store/protocol/commands: hasWrites, isData;
-    store/protocol/define-module: modulesIn; store/protocol/module-calls: isData; store/protocol/schedules: isData;`,
+  "only `connect`, `embed`, `replicate` or the command line call it, in a real process": `
+    raft/node/node: turnAtOnce; raft/util/logging: lineLogger, escaping, skipJsonWarning; raft/util/promises: retry;
+    store/client/client: connect; store/client/jobs/unhandled-rejections: onUnhandled;
+    store/protocol/commands: hasWrites, isData; store/protocol/define-module: modulesIn;
+    store/protocol/module-calls: isData; store/protocol/schedules: isData;`,
   "only real transports call it": `
-    raft/client/connection: onProgress; raft/node/node: onProgress;
-    raft/transport/messages: isBulk; raft/util/logging: LogOnce, warn, forget;
-    raft/util/address: parseAddress, formatAddress, isLoopback, wrongCluster, connectAborted;`,
+    raft/client/connection: onProgress; raft/node/node: onProgress; raft/transport/messages: isBulk;
+    raft/util/address: parseAddress, formatAddress, isLoopback, wrongCluster, connectAborted;
+    raft/util/logging: LogOnce, warn, forget;`,
   "needs real files, or those of LevelDB": `
-    raft/node/failures: keep; raft/node/node: get hasLostFiles; raft/node/snapshots/incoming: #receiveFiles;
-    raft/node/snapshots/outgoing: snapshot, #read; raft/storage/log/snapshots: get sizes;
-    raft/storage/log/storage: get diskUsage; raft/tables/database: betweenBatches, isIntact;
-    raft/tables/durable: format, isEmpty, storageId, betweenBatches, onDamage, #moveIn, #reopenEmpty;
-    raft/tables/durable: bytesIn, startsIn, catchUp, pathOf, keyOf; store/state/measure: spaceOf;`,
+    raft/node/failures: keep; raft/node/node: get hasLostFiles; raft/node/repair: pace;
+    raft/node/snapshots/incoming: #receiveFiles; raft/node/snapshots/outgoing: snapshot, #read;
+    raft/storage/log/snapshots: get sizes; raft/storage/log/storage: get diskUsage;
+    raft/tables/database: betweenBatches, isIntact;
+    raft/tables/durable: format, isEmpty, storageId, betweenBatches, onDamage, #moveIn, startsIn, catchUp, pathOf;
+    raft/tables/durable: keyOf, findDamage; raft/tables/load-when-open: findDamage;
+    store/member/modules/caller-queries: #onSlowRead;`,
   "needs real time": `
     raft/interfaces/clock: setTimer, defer, soon; store/member/modules/time-limit: wasIdle, runWithTimeLimit;`,
-  "no generator yet: queries that are slow, or fail in the caller": `
-    raft/node/reads: withoutWaiting, queryError; store/client/nearby-queries: #readAsUsual;
-    store/member/modules/async-queries: lastOf; store/member/modules/query-runner: isCongested, #late, marked;
-    store/member/modules/time-limit: get paused, checkAsync, error;`,
+  "no generator yet: queries that scan, are slow, run twice, or fail in the caller": `
+    raft/node/reads: withoutWaiting; store/client/in-process-reads: has, range, scan;
+    store/client/nearby-queries: #readAsUsual, readIndex; store/member/modules/query-runner: ask, scan;
+    store/member/modules/time-limit: checkAsync, error; store/protocol/indexes: scan;`,
   "no generator yet: a cluster from a backup or from older copies of the data": `
-    raft/client/known-cluster: onOtherTimeline; raft/client/member-client: bootstrap, upload; raft/core/snapshot: onBootstrapFrom;
-    raft/node/failures: adviceOn; raft/node/node: isBackup; raft/cluster/bootstrap: withBackup;
-    raft/cluster/discovery/discovery: #bootstrapFrom, #stage, #untilFilled; raft/server/backup-receiver: add, noUpload;
-    raft/server/served-connection: #receiveBackup; store/two-phase/abandoned-transactions: #examine;
-    store/two-phase/records: adopt;`,
+    raft/client/known-cluster: onOtherTimeline; raft/client/member-client: bootstrap, upload;
+    raft/cluster/bootstrap: withBackup; raft/cluster/discovery/discovery: #bootstrapFrom, #stage, #untilFilled;
+    raft/core/snapshot: onBootstrapFrom; raft/node/failures: adviceOn; raft/node/node: isBackup;
+    raft/server/backup-receiver: add, noUpload; raft/server/served-connection: #receiveBackup;
+    store/two-phase/abandoned-transactions: #examine; store/two-phase/records: adopt;`,
   "no generator yet: these kinds of damage, and repairs that overlap or are interrupted": `
-    raft/codec/blocks: #damaged; raft/node/repair: join, stop, onFound, #since, hasState;
-    raft/node/snapshots/incoming: abandon; raft/node/snapshots/outgoing: abandon;
-    raft/tables/durable: discard; raft/tables/durable-table: get writes;`,
+    raft/codec/blocks: #damaged; raft/node/repair: join; raft/node/snapshots/incoming: abandon;
+    raft/tables/durable-table: get writes;`,
   "no generator yet: these edits of schemas, tables and workflows": `
-    raft/tables/records: unknownTable; store/client/jobs/attempt: warn; store/client/jobs/parking: add, parkSoon, park;
-    store/client/jobs/replay: repeatText; store/client/jobs/step: get hasTimedOut; store/client/jobs/undo: #skip;
-    store/member/releases/check: #hasRows, #addLimit; store/protocol/define-module: storedAs;
-    store/member/releases/samples: coversSummary, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn;
-    store/member/releases/samples: isShown, counts, read, matters; store/member/releases/admission: isOld;
-    store/member/releases/rollout: #isInvalidRow; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
+    raft/tables/records: unknownTable; store/client/jobs/attempt: warn; store/client/jobs/parking: park;
+    store/client/jobs/replay: repeatText; store/client/jobs/step: get hasTimedOut;
+    store/member/releases/admission: isOld; store/member/releases/check: #hasRows, #addLimit;
+    store/member/releases/rollout: #isInvalidRow;
+    store/member/releases/samples: coversSummary, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn, isShown;
+    store/member/releases/samples: counts, read, matters; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
   "no generator yet: a storage on a key-value database, and some rare calls and errors": `
-    raft/storage/key-value: *; raft/client/operation: unbatch; raft/node/backup-log: logChanged;
-    raft/cluster/discovery/discovery: resolve; raft/server/with-clients: attributed; raft/util/scope: errorWith;
-    store/client/jobs/worker: #refuse, #sendApart; store/member/jobs/warnings: #countDropped;
-    store/member/modules/recorded-effects: has; store/two-phase/abandoned-transactions: late;`,
+    raft/cluster/discovery/discovery: resolve; raft/node/backup-log: logChanged; raft/server/with-clients: attributed;
+    raft/storage/key-value: *; store/client/jobs/step: #onAbort; store/client/jobs/worker: #refuse, #sendApart;
+    store/member/jobs/warnings: #countDropped; store/member/modules/recorded-effects: has;
+    store/two-phase/abandoned-transactions: late;`,
 };
 
 /** The path below `src` and the name of each function in `NOT_CALLED`. */
