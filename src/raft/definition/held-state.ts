@@ -61,6 +61,9 @@ const SMALL_VALUES = 5000;
  */
 const RECHECK = { rest: 10, largeRest: 100, pauseMs: 500 };
 
+/** A large command counts once more for each this many bytes, so that an import with few commands also brings the next check closer. */
+const BYTES_PER_COMMAND = 256;
+
 /** A snapshot is expected to take this many times as long as a check, which writes nothing. The state can also grow until the next check. */
 const HOLD_PER_CHECK = 2;
 const CHECKER: Visitor = { leaf() {}, open() {}, again() {}, close() {} };
@@ -118,8 +121,8 @@ export class HeldState {
   }
 
   /** Looks for unserializable values long before the first snapshot, at growing intervals. Commands do not wait for that. */
-  onApplied(commands: number): void {
-    this.#applied += commands;
+  onApplied(commands: number, bytes = 0): void {
+    this.#applied += commands + bytes / BYTES_PER_COMMAND;
     this.#watchHeap();
     if (!this.#isChecking && this.#applied >= this.#checkAt) this.#check();
   }

@@ -186,7 +186,8 @@ export class Machine {
     if (last !== undefined && this.cause === undefined) this.watermark?.raise(last);
     this.#onChanged();
     this.#changes.notify("");
-    state.onApplied(entries.length);
+    const bytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
+    state.onApplied(entries.length, bytes);
     return results;
   }
 

@@ -179,7 +179,10 @@ test("records name the row, and ignore sharing and the order of fields", async (
   expect(await recordsOf(new Set([1, 2]))).not.toEqual(await recordsOf(new Set([2, 1])));
 });
 
-test("the size of the heap does not decide when a large state is checked, so a seed can be replayed", () => {
+test.each<[string, (state: HeldState, now: number) => void]>([
+  ["a pause", (state, now) => state.onTurn(now + 300)],
+  ["a large command", (state) => state.onApplied(1, 100_000)],
+])("a large state is checked again after %s, whatever the size of the heap", (_, then) => {
   const value = { rows: Array.from({ length: 10_000 }, () => 0), odd: 0 as unknown };
   let now = 0;
   const clock = Object.assign(Object.create(systemClock) as Clock, { now: () => now });
@@ -191,6 +194,6 @@ test("the size of the heap does not decide when a large state is checked, so a s
   state.onApplied(1);
   expect(state.unserializable).toBeUndefined();
 
-  state.onTurn((now += 300));
+  then(state, now);
   expect(state.unserializable).toContain("state.odd");
 });
