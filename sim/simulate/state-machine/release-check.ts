@@ -109,7 +109,12 @@ export class ReleaseCheck {
   /** Returns an upgraded copy of a state. */
   #switched(state: object, info: CommandInfo): object {
     const [{ upgrade, initial }, old] = [this.#next, cloned(state)];
-    const value = upgraded(old, upgrade?.(old as never, info), initial);
+    const value = upgraded(
+      old,
+      fieldsOf(this.#old.initial),
+      upgrade?.(old as never, info),
+      initial,
+    );
     return kindOf(value) === "Object" ? { ...cloned(initial), ...value } : value;
   }
 

@@ -236,7 +236,9 @@ export class Coordinator implements Supervised, Announcer {
     this.#recordHandOver(this.#notice);
     this.#report.revision = -1;
     const [version, waitsFor, isStuck] = this.#notice.next ?? [];
-    if (isStuck === true && waitsFor !== before)
+    // The first notice after a restart can be older than this member's first response.
+    const isStale = `, ${waitsFor}`.includes(`, ${nameOf(this.#host.id)} (no response`);
+    if (isStuck === true && waitsFor !== before && !isStale)
       this.#host.logger.warn(`version ${version} waits for ${waitsFor}`);
   }
 

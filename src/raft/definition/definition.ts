@@ -80,6 +80,7 @@ export interface Definition<State extends object, Commands, Previous = never> {
   /**
    * Converts the state of `previous` at the switch, under the rules of a command. It returns the whole new state, or changes the old one and
    * returns nothing. In that case, and by default, missing fields come from `initial`. If it throws, the state and the version stay as they were.
+   * They also stay if a field would come from `initial` while the state still has one that `initial` has dropped.
    */
   readonly upgrade?:
     | ((
@@ -342,15 +343,28 @@ export function assertFits(code: Version, { version, fields, names }: Outline): 
   throw new RaftError("RAFT_FORMAT_VERSION", text);
 }
 
-/** Returns the state after `upgrade`. Throws for a value that was returned by mistake, as by `(state) => (state.tags = {})`. @internal */
-export function upgraded(old: object, returned: unknown, initial: object): object {
+/**
+ * Returns the state after `upgrade`. `fields` are those of the version before. Throws for a value that was returned by mistake, as by
+ * `(state) => (state.tags = {})`, and if `upgrade` or its `return` seems to be forgotten, which would hide the old data.
+ *
+ * @internal
+ */
+export function upgraded(
+  old: object,
+  fields: readonly string[],
+  returned: unknown,
+  initial: object,
+): object {
   const state = returned === undefined ? old : returned;
   const rule = "upgrade must return the whole new state";
   if (!isObject(state) || kindOf(state) !== kindOf(initial))
     throw new TypeError(`${rule}, of the same type as initial`);
   const missing = fieldsOf(initial).find((name) => !Object.hasOwn(state, name));
-  if (state === old || missing === undefined) return state;
-  throw new TypeError(`${rule}, but the field ${missing} is missing`);
+  if (missing === undefined) return state;
+  if (state !== old) throw new TypeError(`${rule}, but the field ${missing} is missing`);
+  const left = fields.find((name) => Object.hasOwn(old, name) && !Object.hasOwn(initial, name));
+  if (left === undefined) return state;
+  throw new TypeError(`the new version adds ${missing} and drops ${left}, so ${rule}`);
 }
 
 /** A state such as an array or a `Map` has no fields. @internal */

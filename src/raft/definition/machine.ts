@@ -394,7 +394,7 @@ export class Machine {
     let next: object | undefined;
     try {
       const returned = upgrade?.(state.value as never, { ...this.#infoOf(entry), version });
-      next = upgraded(state.value, observed(returned), initial);
+      next = upgraded(state.value, this.header.fields, observed(returned), initial);
     } catch (error) {
       const message = this.#onException(undefined, readable(error), entry);
       this.failedUpgrade = privateText("RAFT_APPLY_FAILED", message);

@@ -110,7 +110,9 @@ test("a jump runs all upgrades in order, and a new cluster runs none", async () 
   expect([await used.read(1), await fresh.read(1)]).toEqual([{ cents: 201, tips: [] }, v3.initial]);
 });
 
-test.each<[string, (state: Record<string, unknown>) => unknown]>([
+test.each<[string, ((state: Record<string, unknown>) => unknown) | undefined]>([
+  ["adds cents and drops euros", undefined],
+  ["drops euros, so upgrade must return", (state) => void { cents: state["euros"] }],
   ["JSON", (state) => (delete state["euros"], JSON.parse("{"))],
   ["the field cents is missing", (state) => (state["tags"] = {})],
   ["the same type as initial", (state) => (state["cents"] = 1)],
@@ -129,6 +131,19 @@ test.each<[string, (state: Record<string, unknown>) => unknown]>([
     expect(await read(1)).toEqual({ cents: 300 });
   },
 );
+
+test("a restarted member does not warn that it does not respond itself @slow", async () => {
+  const { at, deploy, lead, clock } = await membersOf(v1, v1, v1);
+  await deploy(v2, 1);
+  await lead(1);
+  await at(2).kill();
+  await clock.advance(2000);
+
+  await deploy(v2, 2);
+
+  const warnings = [1, 2].map((n) => JSON.stringify(at(n).logger).includes("n2 (no response"));
+  expect(warnings).toEqual([true, false]);
+});
 
 test("a name of both versions never fails because of the switch, and each call counts once @slow", async () => {
   const { at, settle, read, deploy, clock } = await membersOf(v1, v1, v1);
