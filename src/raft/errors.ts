@@ -154,7 +154,10 @@ export function rejection(
 }
 
 /** Returns whether `error` is a `RaftError`, optionally with this code. Also recognizes errors of another copy of the package. */
-export function isRaftError(error: unknown, code?: RaftErrorCode): error is RaftError {
+export function isRaftError<Code extends RaftErrorCode = RaftErrorCode>(
+  error: unknown,
+  code?: Code,
+): error is RaftError & { readonly code: Code } {
   const found = codeOf(error);
   return code === undefined ? found?.startsWith("RAFT_") === true : found === code;
 }
@@ -225,4 +228,4 @@ const BINARY_ADVICE =
   "Its binary for this platform is missing. Install and build on this platform, with optional dependencies, and deploy all of node_modules/@koromix";
 
 const BUNDLE_ADVICE =
-  "If this program is a bundle, leave quorate out of it, for example with --external:quorate of esbuild, and install quorate next to it. Otherwise install quorate again on this host, with its optional dependencies";
+  "If this program is a bundle, leave quorate out of it, with --external:quorate of esbuild, externals in webpack, or serverExternalPackages in Next.js, and install quorate next to it. Otherwise install quorate again on this host, with its optional dependencies";

@@ -32,7 +32,10 @@ export class Refusal extends Error {
 }
 
 /** Returns whether `error` is a `Refusal`, optionally with this code. Also recognizes those of a subclass, of the store, and of another copy of the package. */
-export function isRefusal(error: unknown, code?: string): error is Refusal {
+export function isRefusal<Code extends string = string>(
+  error: unknown,
+  code?: Code,
+): error is Refusal & { readonly code: Code } {
   if (!isError(error) || Reflect.get(error, "isRefusal") !== true) return false;
   return code === undefined || Reflect.get(error, "code") === code;
 }

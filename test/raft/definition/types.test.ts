@@ -6,6 +6,7 @@ import { expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";
 import { RaftClient } from "../../../src/raft/client/index.ts";
 import { defineState, jsonCommand, jsonState, RaftNode } from "../../../src/raft/index.ts";
+import { isRaftError, isRefusal, type RaftError, type Refusal } from "../../../src/raft/index.ts";
 import { memoryStorage, MemoryNetwork, replicate } from "../../../src/raft/index.ts";
 
 const v1 = defineState({
@@ -195,4 +196,13 @@ test("a new function must accept the output of the old schema", () => {
     }),
   ];
   expect(definitions).toHaveLength(5);
+});
+
+test("an error keeps its type if it has another code", () => {
+  const describe = (refusal: Refusal, error: RaftError): string[] => [
+    isRefusal(refusal, "TAKEN") ? "taken" : refusal.code,
+    isRaftError(error, "RAFT_TIMEOUT") ? "late" : error.code,
+  ];
+
+  expectTypeOf(describe).returns.toEqualTypeOf<string[]>();
 });
