@@ -2,6 +2,7 @@
 
 import type { EventEmitter } from "node:events";
 import { nameOf } from "../core/bootstrap.ts";
+import { failureToleranceOf } from "../core/health.ts";
 import { isVoter } from "../core/membership.ts";
 import { configurationOf } from "../core/state.ts";
 import type { LogIndex, NodeId, Role, Term } from "../core/types.ts";
@@ -109,6 +110,7 @@ export class Events {
       lastApplied,
       voters: configuration.voters.length,
       isVoter: isVoter(configuration, raft.state.options.id),
+      failureTolerance: failureToleranceOf(raft.state),
       needsOperator: this.#driver.supervisor?.needsOperator === true,
     });
   }

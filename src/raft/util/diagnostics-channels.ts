@@ -27,6 +27,8 @@ export interface MonitoringEvents {
     readonly voters: number;
     /** Whether the member is a voter. */
     readonly isVoter: boolean;
+    /** Number of further voters that may fail. Only a leader knows it. */
+    readonly failureTolerance: number | undefined;
     /** See `NodeStatus.needsOperator`. */
     readonly needsOperator: boolean;
   };

@@ -59,6 +59,11 @@ export class Metrics {
     "quorate_voters",
     "Voters in the configuration of the member.",
   );
+  readonly #tolerated = new Metric(
+    "gauge",
+    "quorate_tolerated_failures",
+    "Number of further voters that may fail without stopping the cluster. Only a leader has it.",
+  );
   readonly #voter = new Metric("gauge", "quorate_voter", "1 if the member is a voter.");
   readonly #clients = new Metric("gauge", "quorate_clients", "Open connections of clients.");
   readonly #requests = new Metric(
@@ -178,12 +183,14 @@ export class Metrics {
       if (role === "candidate") this.#started.add({ member });
       if (role === "leader") this.#won.add({ member });
       this.#leader.set({ member }, Number(role === "leader"));
+      this.#tolerated.set({ member }, undefined);
     },
     "quorate:turn": (event) => {
       const { member, durationMs, proposals, role, term, commitIndex, lastApplied } = event;
       const labels = this.#labelsOf(member);
       this.#voters.set(labels, event.voters);
       this.#voter.set(labels, Number(event.isVoter));
+      this.#tolerated.set(labels, event.failureTolerance);
       this.#needsOperator.set(labels, Number(event.needsOperator));
       // A rate shows no rise from a counter that did not exist before.
       this.#refusals.add(labels, 0);
@@ -247,6 +254,7 @@ export class Metrics {
       limits,
       this.#voters,
       this.#voter,
+      this.#tolerated,
       this.#clients,
       this.#requests,
       this.#requestTime,
@@ -318,8 +326,10 @@ export class Metric {
     this.#values.set(key, (this.#values.get(key) ?? 0) + amount);
   }
 
-  set(labels: Labels, value: number): void {
-    this.#values.set(textOf(labels), value);
+  /** `undefined` removes the value. */
+  set(labels: Labels, value: number | undefined): void {
+    if (value === undefined) this.#values.delete(textOf(labels));
+    else this.#values.set(textOf(labels), value);
   }
 
   toString(): string {

@@ -61,14 +61,6 @@ export async function readBackupMetric(member: StoreMember): Promise<string> {
   return time.toString();
 }
 
-/** Returns the metric for the `failureTolerance` in the status of a leader. */
-export function failureToleranceMetric(failureTolerance: number): string {
-  const help = "Number of further voters that may fail without stopping the cluster.";
-  const failures = new Metric("gauge", "quorate_tolerated_failures", help);
-  failures.set({}, failureTolerance);
-  return failures.toString();
-}
-
 /** Maximum number of transactions that are counted. */
 const MAX_TRANSACTIONS = 10_000;
 

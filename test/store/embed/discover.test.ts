@@ -59,7 +59,7 @@ describe("discover (embedding rule 30)", () => {
     await expect(bootstrap()).rejects.toThrow("there is a cluster already");
     const metrics = await Promise.all([db, ...others].map((each) => ask(each, "/metrics")));
     expect(metrics.join("").match(/^quorate_tolerated_failures.*/gm)).toEqual([
-      "quorate_tolerated_failures{} 1",
+      expect.stringMatching(/ 1$/),
     ]);
   });
 

@@ -66,6 +66,9 @@ test("the metrics of members show elections, proposals, writes and snapshots", a
   expect(valueOf(text, "quorate_elections_started_total")).toBeGreaterThan(0);
   expect(valueOf(text, "quorate_elections_won_total", first.id)).toBe(1);
   expect(valueOf(text, "quorate_leader")).toBe(1);
+  expect(text.match(/^quorate_tolerated_failures.*/gm)).toEqual([
+    `quorate_tolerated_failures{member="${first.id}"} 1`,
+  ]);
   expect(valueOf(text, "quorate_proposals_total", first.id)).toBe(10);
   expect(valueOf(text, "quorate_proposals_total")).toBe(10);
   expect(valueOf(text, "quorate_term", first.id)).toBe(first.status().currentTerm);
@@ -94,6 +97,7 @@ test("the metrics of members show elections, proposals, writes and snapshots", a
   expect(valueOf(next.text(), "quorate_elections_won_total", second.id)).toBe(1);
   for (const { id } of cluster.running) await cluster.shutDown(id);
   expect(valueOf(next.text(), "quorate_leader", second.id)).toBe(0);
+  expect(next.text()).not.toContain(`quorate_tolerated_failures{member="${second.id}"}`);
 
   const names = [...text.matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name);
   const documented = [...readme.matchAll(/`(quorate_\w+)`/g)].map(([, name]) => name);
@@ -105,7 +109,6 @@ test("the metrics of members show elections, proposals, writes and snapshots", a
   ];
   const ofLeader = [
     "quorate_backup_timestamp_seconds",
-    "quorate_tolerated_failures",
     "quorate_release_instances",
     "quorate_migration_rows",
     "quorate_migration_failed_rows",
