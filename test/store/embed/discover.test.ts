@@ -58,9 +58,9 @@ describe("discover (embedding rule 30)", () => {
     expect(db.member.id).toMatch(RegExp(`^${hostname().slice(0, 5)}.*-[0-9a-f]{6}$`));
     await expect(bootstrap()).rejects.toThrow("there is a cluster already");
     const metrics = await Promise.all([db, ...others].map((each) => ask(each, "/metrics")));
-    expect(metrics.join("").match(/^quorate_tolerated_failures.*/gm)).toEqual([
-      expect.stringMatching(/ 1$/),
-    ]);
+    // The three members share a thread, so each answer has the metrics of all of them.
+    const lines = new Set(metrics.join("").match(/^quorate_tolerated_failures.*/gm));
+    expect([...lines]).toEqual([expect.stringMatching(/ 1$/)]);
   });
 
   test.each([false, true])(
