@@ -19,7 +19,7 @@ import { getHeapStatistics } from "node:v8";
 import { crc32 } from "node:zlib";
 import { sortedByKey } from "../codec/text.ts";
 import { RaftError, rejection, Unserializable } from "../errors.ts";
-import type { Clock } from "../interfaces/clock.ts";
+import { systemClock, type Clock } from "../interfaces/clock.ts";
 import type { MachineHost } from "../interfaces/extension.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { isObject, putField, sizeOf } from "../util/check-options.ts";
@@ -60,9 +60,6 @@ const SMALL_VALUES = 5000;
  * without an unserializable value rests `largeRest` times as long.
  */
 const RECHECK = { rest: 10, largeRest: 100, pauseMs: 500 };
-
-/** A large command counts once more for each this many bytes, so that an import with few commands also brings the next check closer. */
-const BYTES_PER_COMMAND = 256;
 
 /** A snapshot is expected to take this many times as long as a check, which writes nothing. The state can also grow until the next check. */
 const HOLD_PER_CHECK = 2;
@@ -105,8 +102,8 @@ export class HeldState {
   #graceMs = 0;
   #applied = 0;
   #isChecking = false;
-  /** The next check begins at this number of commands, unless `onTurn` begins one earlier. */
-  #checkAt = 0;
+  /** The next check begins at this number of commands, or at this size of the heap in bytes. */
+  readonly #checkAt = { applied: 0, heap: 0 };
   #heapSeenAt = -Infinity;
   /** The share of the heap that causes the next warning. A restore needs room for a second state. */
   #warnAt = 0.5;
@@ -121,10 +118,15 @@ export class HeldState {
   }
 
   /** Looks for unserializable values long before the first snapshot, at growing intervals. Commands do not wait for that. */
-  onApplied(commands: number, bytes = 0): void {
-    this.#applied += commands + bytes / BYTES_PER_COMMAND;
-    this.#watchHeap();
-    if (!this.#isChecking && this.#applied >= this.#checkAt) this.#check();
+  onApplied(commands: number): void {
+    this.#applied += commands;
+    const used = this.#watchHeap();
+    // The heap shows growth that few commands cause. A run with another clock ignores it, because it could not be replayed.
+    const heap = this.host?.clock === systemClock ? used : 0;
+    const due = this.#checkAt;
+    if (this.#isChecking || (this.#applied < due.applied && heap <= due.heap)) return;
+    due.heap = Math.max(due.heap, 1.5 * heap);
+    this.#check();
   }
 
   /** Notices soon if a command has added an unserializable value, or has removed one. */
@@ -188,8 +190,8 @@ export class HeldState {
     this.unserializable = undefined;
     this.#rest(reader.values, this.#applied, startedAt);
     this.#report(graceOf(reader));
-    this.#checkAt = this.#applied + reader.objects;
-    this.#watchHeap();
+    this.#checkAt.applied = this.#applied + reader.objects;
+    this.#checkAt.heap = 1.5 * this.#watchHeap();
     return first[1] as Header;
   }
 
@@ -239,7 +241,7 @@ export class HeldState {
     }
     this.#report(graceOf(walk));
     if (this.host?.load !== undefined) this.host.load.values = walk.values;
-    this.#checkAt = 2 * this.#applied + (walk.values >> 5);
+    this.#checkAt.applied = 2 * this.#applied + (walk.values >> 5);
     // Commands keep running during a check, so it can miss their changes. The walk of a snapshot holds commands, and misses nothing.
     this.unserializable = walk.unserializable;
     this.#rest(walk.values, applied, startedAt);
@@ -262,21 +264,22 @@ export class HeldState {
     load.isHolding = this.#holds.size > 0;
   }
 
-  /** Warns if the heap fills up. Nothing else may depend on the heap, because a simulated run could not be replayed. */
-  #watchHeap(): void {
+  /** Warns if the heap fills up. Returns its size in bytes, or 0 if the state is small or the last look was recent. */
+  #watchHeap(): number {
     const { host } = this;
-    if (host === undefined || host.clock.now() < this.#heapSeenAt + HEAP_INTERVAL_MS) return;
+    if (host === undefined || host.clock.now() < this.#heapSeenAt + HEAP_INTERVAL_MS) return 0;
     this.#heapSeenAt = host.clock.now();
-    if (this.#walked.values <= SMALL_VALUES) return;
+    if (this.#walked.values <= SMALL_VALUES) return 0;
     const { used_heap_size: used, heap_size_limit: total } = getHeapStatistics();
     // The heap limit includes the young generation, which a long-lived state cannot use.
     const young = (Number.parseInt(process.versions.node) > 22 ? 192 : 48) * 2 ** 20;
     const limit = Math.max(total - young, total / 4);
-    if (used < this.#warnAt * limit) return;
+    if (used < this.#warnAt * limit) return used;
     this.#warnAt = used / limit + 0.15;
     host.logger.warn(
       `the heap has ${sizeOf(used)} of about ${sizeOf(limit)} in use, and a snapshot needs room, too: restart the members one by one with a larger --max-old-space-size, or delete data`,
     );
+    return used;
   }
 }
 

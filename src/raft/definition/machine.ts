@@ -186,8 +186,7 @@ export class Machine {
     if (last !== undefined && this.cause === undefined) this.watermark?.raise(last);
     this.#onChanged();
     this.#changes.notify("");
-    const bytes = entries.reduce((sum, { payload }) => sum + payload.length, 0);
-    state.onApplied(entries.length, bytes);
+    state.onApplied(entries.length);
     return results;
   }
 

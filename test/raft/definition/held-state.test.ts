@@ -1,7 +1,7 @@
 /** The values of a definition: in commands, snapshots and comparisons. */
 
 import fc from "fast-check";
-import { expect, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
 import { HeldState } from "../../../src/raft/definition/held-state.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
@@ -179,21 +179,23 @@ test("records name the row, and ignore sharing and the order of fields", async (
   expect(await recordsOf(new Set([1, 2]))).not.toEqual(await recordsOf(new Set([2, 1])));
 });
 
-test.each<[string, (state: HeldState, now: number) => void]>([
-  ["a pause", (state, now) => state.onTurn(now + 300)],
-  ["a large command", (state) => state.onApplied(1, 100_000)],
-])("a large state is checked again after %s, whatever the size of the heap", (_, then) => {
+test.each([
+  ["shows the growth of a large state at once", true],
+  ["does not count with another clock, so that a seed can be replayed", false],
+])("the size of the heap %s", (_, isReal) => {
   const value = { rows: Array.from({ length: 10_000 }, () => 0), odd: 0 as unknown };
   let now = 0;
-  const clock = Object.assign(Object.create(systemClock) as Clock, { now: () => now });
+  const clock = isReal ? systemClock : (Object.create(systemClock) as Clock);
+  const spy = vi.spyOn(systemClock, "now").mockImplementation(() => now);
+  onTestFinished(() => spy.mockRestore());
   const state = Object.assign(new HeldState(value), { host: { clock, logger: silentLogger } });
   state.onApplied(1);
   value.odd = () => 1;
 
   now += 200;
   state.onApplied(1);
-  expect(state.unserializable).toBeUndefined();
 
-  then(state, now);
+  expect(state.unserializable !== undefined).toBe(isReal);
+  state.onTurn((now += 500));
   expect(state.unserializable).toContain("state.odd");
 });
