@@ -13,7 +13,7 @@ interface State {
   finished: number;
 }
 
-interface Member extends Pick<Replicated<State, never>, "node" | "ready"> {
+interface Member extends Pick<Replicated<{ initial: State }>, "node" | "ready"> {
   readonly propose: (name: string, input: Change) => Promise<unknown>;
   readonly read: (select: (state: object) => unknown) => Promise<unknown>;
 }

@@ -22,7 +22,10 @@ import { serveLargeState } from "./large-state.ts";
 type Place = Readonly<Record<"id" | "address" | "folder", string>>;
 
 /** The calls of a member, for any definition or state machine. */
-interface Calls extends Pick<Replicated<object, never>, "node" | "ready" | "read" | "version"> {
+interface Calls extends Pick<
+  Replicated<{ initial: object }>,
+  "node" | "ready" | "read" | "version"
+> {
   readonly propose: (command: unknown, input?: unknown) => Promise<unknown>;
 }
 

@@ -4,11 +4,12 @@ import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { RaftError } from "../errors.ts";
 import type { ReadArguments } from "../interfaces/results.ts";
 import type {
-  AllCommands,
   CallArguments,
   CheckedDefinition,
   CommandInfo,
   CommandResult,
+  CommandsOf,
+  Definition,
   StatesOf,
 } from "../definition/definition.ts";
 import type { DeepReadonly } from "../definition/values.ts";
@@ -45,8 +46,11 @@ type Select<State, Answer> = (
   info: Pick<CommandInfo, "version">,
 ) => Answer;
 
-/** The result of `replicate` for a definition. Until a switch, the state and the commands are those of `previous`. */
-export interface Replicated<State, Commands> extends Omit<Replica<never, never>, "propose"> {
+/**
+ * The result of `replicate` for a definition, as in `Replicated<typeof till>`. Until a switch, the state and the commands are those of
+ * `previous`.
+ */
+export interface Replicated<Given> extends Omit<Replica<never, never>, "propose"> {
   /**
    * Replicates the command with this name, and resolves with a copy of its result. The command takes effect at most once, also if it has to
    * be sent again. Rejects like `RaftClient.propose`, and with:
@@ -55,11 +59,11 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
    * - `RAFT_INVALID_COMMAND` if the input cannot be stored or does not fit its schema;
    * - `RAFT_VERSION_MISMATCH` if the active version has no such command. It then has no effect.
    */
-  propose<Name extends keyof Commands & string>(
+  propose<Name extends keyof CommandsOf<Given> & string, Input = never>(
     this: void,
     name: Name,
-    ...rest: CallArguments<Commands[Name], CallOptions>
-  ): Promise<CommandResult<Commands[Name]>>;
+    ...rest: CallArguments<CommandsOf<Given>[Name], CallOptions, Input>
+  ): Promise<CommandResult<CommandsOf<Given>[Name]>>;
   /**
    * Resolves with a copy of the value that `select` returns, or of the whole state. The read is linearizable by default. A local one sees at
    * least the acknowledged commands of this process. Rejects with `RAFT_QUERY_FAILED` if `select` throws, with `RAFT_TIMEOUT`,
@@ -68,9 +72,9 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
    * `select` gets the real state, and must not change it. Only the types and `simulate` check that. The root is a new object after each change,
    * unless `initial` has no fields. Inner objects change in place.
    */
-  read<Answer = State>(
+  read<Answer = StatesOf<Given>>(
     this: void,
-    select?: Select<State, Answer>,
+    select?: Select<StatesOf<Given>, Answer>,
     options?: ReadOptions,
   ): Promise<Answer>;
   /**
@@ -79,9 +83,9 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
    *
    * The loop ends with `signal` or `close`. It throws like `read`, but after the first value it waits for a leader without a limit.
    */
-  watch<Answer = State>(
+  watch<Answer = StatesOf<Given>>(
     this: void,
-    select?: Select<State, Answer>,
+    select?: Select<StatesOf<Given>, Answer>,
     options?: Pick<CallOptions, "signal">,
   ): AsyncIterableIterator<Answer>;
   /** Resolves with the active version. Rejects like `read`. */
@@ -107,7 +111,7 @@ export interface Replicated<State, Commands> extends Omit<Replica<never, never>,
  */
 export function replicate<State extends object, Commands, Schemas, Previous = never>(
   options: CheckedDefinition<State, Commands, Previous, Schemas> & ReplicateOptions,
-): Promise<Replicated<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>;
+): Promise<Replicated<Definition<State, Commands, Previous>>>;
 /** Starts a member for a full `StateMachine` instead of a definition. Its results must be plain data, as `withClients` describes. */
 export function replicate<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
   options: Pick<NodeOptions<Result, Query, Answer, Command>, "stateMachine" | "whileLeading"> &
@@ -118,7 +122,7 @@ export function replicate<Result, Query, Answer, Command extends Uint8Array = Ui
 // The common form comes twice. The first form decides whether `() => ["name"]` returns a tuple, and errors explain only the last one.
 export function replicate<State extends object, Commands, Schemas, Previous = never>(
   options: CheckedDefinition<State, Commands, Previous, Schemas> & ReplicateOptions,
-): Promise<Replicated<State | StatesOf<Previous>, AllCommands<Commands, Previous>>>;
+): Promise<Replicated<Definition<State, Commands, Previous>>>;
 export async function replicate(options: ReplicateOptions): Promise<Replica<never, unknown>> {
   // A program with a bare `RaftNode` loads neither the client nor the sessions.
   return (await import("./replica.ts")).startReplica(options);

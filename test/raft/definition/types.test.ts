@@ -7,7 +7,12 @@ import { z } from "zod";
 import { RaftClient } from "../../../src/raft/client/index.ts";
 import { defineState, jsonCommand, jsonState, RaftNode } from "../../../src/raft/index.ts";
 import { isRaftError, isRefusal, type RaftError, type Refusal } from "../../../src/raft/index.ts";
-import { memoryStorage, MemoryNetwork, replicate } from "../../../src/raft/index.ts";
+import {
+  memoryStorage,
+  MemoryNetwork,
+  replicate,
+  type Replicated,
+} from "../../../src/raft/index.ts";
 
 const v1 = defineState({
   name: "till",
@@ -78,6 +83,53 @@ test("each command of replicate has its own input and result", () => {
     expectTypeOf(await inline.propose("sellCents", 50)).toEqualTypeOf<number>();
   }
   expect(use).toBeDefined();
+});
+
+test("the type of a member follows from its definition", () => {
+  const count = (till: Replicated<typeof v2>) => till.propose("count");
+  const use = async () => count(await replicate({ ...v2, data: "folder" }));
+
+  expectTypeOf(use).returns.resolves.toEqualTypeOf<number>();
+});
+
+test("only a command with a schema takes an unknown input", () => {
+  async function use(till: Replicated<typeof v2>, body: unknown, either: string | number) {
+    expectTypeOf(await till.propose("parse", body, { timeoutMs: 1 })).toEqualTypeOf<number[]>();
+    // @ts-expect-error Nothing would check the input.
+    await (await replicate(v1)).propose("sell", body);
+    // @ts-expect-error The type is known, and may be wrong.
+    await till.propose("parse", either);
+    // @ts-expect-error The field has a typo.
+    await till.propose("tag", { more: null, test: "a" });
+  }
+  expect(use).toBeDefined();
+});
+
+test("a command that returns a promise does not compile", () => {
+  const initial = { total: 0 };
+  const definitions = [
+    // @ts-expect-error The function is async.
+    defineState({ name: "a", initial, commands: { add: async (s) => (s.total += 1) } }),
+    defineState({
+      // @ts-expect-error The function returns a promise for some inputs.
+      name: "a",
+      initial,
+      commands: { add: { input: z.int(), run: (_, n) => n > 0 || Promise.resolve(n) } },
+    }),
+    defineState({
+      name: "a",
+      initial,
+      commands: {
+        parse: (_, text: string) => JSON.parse(text),
+        echo: (_, input: unknown) => input,
+        table: (): Record<string, number> => ({}),
+        fail(): never {
+          throw new Error("never");
+        },
+      },
+    }),
+  ];
+  expect(definitions).toHaveLength(3);
 });
 
 test("a schema of ArkType can stand next to other commands", () => {

@@ -10,7 +10,10 @@ import { Lines } from "../../store/embed/members.ts";
 import { Cluster } from "../../support/cluster.ts";
 
 type Commands = Record<string, (state: never, input?: unknown) => unknown>;
-type Member<State> = Replicated<State, Commands> & { logger: Lines; kill(): Promise<void> };
+type Member<State> = Replicated<{ initial: State; commands: Commands }> & {
+  logger: Lines;
+  kill(): Promise<void>;
+};
 
 /** Starts one member for each definition. They are numbered from 1, and the first one leads. */
 export function membersOf<State = Record<string, unknown>>(...definitions: object[]) {
