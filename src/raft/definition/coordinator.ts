@@ -216,6 +216,13 @@ export class Coordinator implements Supervised, Announcer {
     );
   }
 
+  /** The leader names the active version, so that an operator can see the end of a release. */
+  get remark(): string | undefined {
+    const { version } = this.#machine;
+    const isLeader = this.#host.leader() === this.#host.id;
+    return isLeader && version > 1 ? `reports that version ${version} is active` : undefined;
+  }
+
   get announcement(): string {
     const { header, revision, cause, failedUpgrade } = this.#machine;
     const [last, activity, savedIndex] = [this.#report, this.#activity, this.#host.savedIndex()];
@@ -448,7 +455,7 @@ function nextVersionOf(all: readonly Reporter[], version: number): Notice["next"
   if (!all.some(({ formatVersion = 0 }) => formatVersion >= version)) return undefined;
   const reasons = all.flatMap(({ name, silentMs, formatVersion, failedUpgrade }) => {
     if (formatVersion === undefined || silentMs > UNREACHABLE_AFTER_MS)
-      return `${name} (no response: start or remove it)`;
+      return `${name} (no response: start it, or remove it if it is lost)`;
     if (formatVersion < version) return `${name} (older code, or maxVersion)`;
     return failedUpgrade === undefined ? [] : `${name} (upgrade has thrown ${failedUpgrade})`;
   });

@@ -92,6 +92,7 @@ export function stateMachineOf(
       prepareCommand: (payload) => machine.prepare(payload),
       isPrepared: isParsed,
       writesIn,
+      remark: () => coordinator.remark,
       // If the user has wrapped `query`, the wrapper must get the original query and not a function. The early check is then skipped.
       checkingAnswer: (outer, asked, check) =>
         outer.query === query ? () => check(machine.answerTo(asked)) : asked,

@@ -46,6 +46,8 @@ export interface Extension<Result = unknown> {
   readonly prepareCommand?: ((payload: Uint8Array) => Uint8Array) | undefined;
   /** Returns whether a payload is the result of `prepareCommand`. Only members may send such a payload. It must not throw. */
   readonly isPrepared?: ((payload: Uint8Array) => boolean) | undefined;
+  /** Returns `RemoteStatus.remark`. */
+  readonly remark?: (() => string | undefined) | undefined;
   /** Returns a query that passes its answer through `check`, which can throw, instead of copying it. `outer` may wrap the state machine. */
   readonly checkingAnswer?: (
     outer: { readonly query: unknown },

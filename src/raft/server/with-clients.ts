@@ -130,13 +130,14 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
   const { clock = systemClock, parseQuery, ...sessions } = options;
   const encode = extension === undefined ? encodeResult : encodeImmutable;
   if (extension !== undefined) Object.assign(stateMachine, { extension });
-  const { checkingAnswer, isPrepared } = (stateMachine as ExtendedMachine).extension ?? {};
+  const { checkingAnswer, isPrepared, remark } = (stateMachine as ExtendedMachine).extension ?? {};
   const timeline = new Timeline();
   const limits = (): SessionLimits => sessionLimitsOf(sessions, bounds);
   const server = {
     clock,
     bounds,
     timeline,
+    remark,
     parseQuery(value: unknown) {
       const query = parseQuery === undefined ? value : parseQuery(value);
       return (

@@ -8,7 +8,6 @@ import { readdirSync, readFileSync, rmSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { MemoryDisk, memoryStorage, replicate } from "../../../src/raft/index.ts";
-import type { Replicated } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { Metrics } from "../../../src/raft/util/metrics.ts";
 import { Lines, threeMembers } from "../../store/embed/members.ts";
@@ -25,7 +24,7 @@ async function start(definition: object, options: object) {
   const till = await replicate(all as object as typeof v1);
   till.on("error", () => undefined);
   onTestFinished(() => till.close({ timeoutMs: 1 }));
-  return till as Replicated<Till, typeof v1.commands>;
+  return till;
 }
 
 /** Returns the options of three stopped members, which have the active version 1 and 5 euros. */
@@ -202,18 +201,20 @@ test("quorate status exits with 1 while a switch waits for a dead member, and wi
     expect
       .poll(status, LONG_TIMEOUT)
       .toMatchObject({ code, stdout: expect.stringContaining(text) });
-  await shows(0, "version 2 waits for n3 (older code");
+  await shows(0, "\nn1, n2, n3 wait: version 1 is active, and version 2 waits for n3 (older code");
 
   await all[2]?.close();
 
-  await logger.shows(/version 2 waits for n3 \(no response: start or remove it\)/);
+  await logger.shows(
+    /version 2 waits for n3 \(no response: start it, or remove it if it is lost\)/,
+  );
   await shows(1, "version 2 waits for n3 (no response");
   await expect
     .poll(() => metrics.text(), LONG_TIMEOUT)
     .toMatch(/^quorate_needs_operator\{.*\} 1$/m);
   expect((await quorate("members", "remove", "n3", ...endpoints)).code).toBe(0);
   for (const till of all.slice(0, 2)) await till.waitForVersion(2);
-  expect((await status()).code).toBe(0);
+  await shows(0, "reports that version 2 is active.");
 });
 
 test("after an endless loop in a command, only a fix without a version lets the member start", async () => {

@@ -327,7 +327,10 @@ function toText(reports: readonly Report[]): string {
   const [check] = reports
     .flatMap((reply) => ("status" in reply && reply.status.verification) || [])
     .toSorted((a, b) => b.term - a.term || b.number - a.number);
-  const decorated = lines.map((line, at) => decorate(line, reports[at - 1]));
+  const shared = sharedWaitsOf(reports);
+  const decorated = lines.map((line, at) => decorate(line, reports[at - 1], shared));
+  for (const [reason, ids] of shared)
+    decorated.push(styled("yellow", visible(`${ids.join(", ")} wait: ${reason}`)));
   const members = reports.flatMap((reply) =>
     "status" in reply && reply.status.members.length > 0 ? reply.status : [],
   );
@@ -344,6 +347,20 @@ function toText(reports: readonly Report[]): string {
   if (members.length > 0 && members.every((each) => each.role !== "leader" && knowsNoLeader(each)))
     statusRemarks.push("No member leads. To see why: quorate members");
   return [...decorated, ...remarks, ...statusRemarks, ...remarksOnCheck(check)].join("\n");
+}
+
+function waitOf({ progress, waitingFor }: RemoteStatus): string | undefined {
+  return progress === undefined ? waitingFor : `it ${progress}`;
+}
+
+/** Returns each reason for which several members wait, with their names. It is printed once, below the table. */
+function sharedWaitsOf(reports: readonly Report[]): ReadonlyMap<string, readonly string[]> {
+  const waits = new Map<string, string[]>();
+  for (const { status: each } of reports.filter((reply) => "status" in reply)) {
+    const reason = waitOf(each);
+    if (reason !== undefined) waits.set(reason, [...(waits.get(reason) ?? []), each.id]);
+  }
+  return new Map([...waits].filter(([, ids]) => ids.length > 1));
 }
 
 function rowOf(reply: Report): readonly string[] {
@@ -375,13 +392,20 @@ export function clockOffsetOf(offsetMs: number): string {
   return `${durationOf(Math.abs(offsetMs))} ${offsetMs > 0 ? "ahead" : "behind"}`;
 }
 
-function decorate(line: string, reply: Report | undefined): string {
+function decorate(
+  line: string,
+  reply: Report | undefined,
+  shared: ReadonlyMap<string, unknown>,
+): string {
   if (reply === undefined) return styled("bold", line);
   if ("error" in reply) return styled("red", `${line} (${describeFailure(reply.error)})`);
-  const { id, members, role, space = "ok", disk, progress } = reply.status;
-  const waitingFor = progress === undefined ? reply.status.waitingFor : `it ${progress}`;
+  const { id, members, role, space = "ok", disk } = reply.status;
+  const waitingFor = waitOf(reply.status);
   // A leader can wait for a new instance for days, which must not hide its other problems.
-  const text = waitingFor === undefined ? line : `${line} (waits: ${visible(waitingFor)})`;
+  const text =
+    waitingFor === undefined || shared.has(waitingFor)
+      ? line
+      : `${line} (waits: ${visible(waitingFor)})`;
   const offsetMs = members.find((member) => member.id === id)?.clockOffsetMs;
   if (offsetMs !== undefined && space === "ok")
     return styled("yellow", `${text} (its clock is ${clockOffsetOf(offsetMs)})`);
