@@ -72,6 +72,23 @@ test("a webhook is repeated with the same key after a kill and an error, and a h
   expect(keys).toEqual([expect.stringMatching(/^seats-\d+$/), keys[0], keys[0]]);
 });
 
+test("the service of the guide answers at both servers, and ends after SIGTERM", async () => {
+  const program = programOf("replicate").replaceAll(/listen\(\d+\)/g, 'listen(0, "127.0.0.1")');
+  const child = run(
+    await temporaryFolder(),
+    `${program}
+    for (const [at, path] of [[health, "readyz"], [server, "healthz"], [server, "metrics"]]) {
+      const response = await fetch("http://127.0.0.1:" + at.address().port + "/" + path);
+      console.log(response.status, (await response.text()).includes("quorate_"));
+    }
+    process.kill(process.pid, "SIGTERM");`,
+  );
+
+  const [output, [code]] = await Promise.all([text(child.stdout), once(child, "exit")]);
+
+  expect([output, code]).toEqual(["200 false\n200 false\n200 true\n", 0]);
+});
+
 test("the programs of the guide about releases print what their comments say", async () => {
   const data = await temporaryFolder();
   const program = programOf("replicate-releases");
