@@ -119,9 +119,10 @@ export function checkErrors(
       const tookMs = settings.clock.now() - startedAt;
       // Timers have whole milliseconds.
       const isLate = tookMs + 1 >= (options.timeoutMs ?? settings.timeoutMs);
+      // Pauses double, and jitter can halve each one. So the next pause is at most about twice as long as all earlier ones.
+      const pauseMs = Math.min(settings.retryMaxMs, 2 * (tookMs + settings.retryBaseMs));
       const isNearlyLate =
-        tookMs + 1 + 2 * Math.max(20, settings.retryMaxMs) >=
-        0.9 * (options.timeoutMs ?? settings.timeoutMs);
+        tookMs + 1 + 2 * Math.max(20, pauseMs) >= 0.9 * (options.timeoutMs ?? settings.timeoutMs);
       const minWaitMs = Math.min(200, (options.timeoutMs ?? settings.timeoutMs) / 8);
       const gainMs = excuses.gainMs(world.scheduler.nowUs) - excuses.gainMs(startUs);
       const situation = {
