@@ -37,7 +37,7 @@ test.each([
   },
 );
 
-test("the snapshots after comparisons write less than 2 GB a day for 1 MB and a command each second @slow", async () => {
+test("the snapshots after comparisons write less than 2 GB a day for 1 MB and a command each second @nightly", async () => {
   const { at, clock, propose, storageOf } = await membersOf(reading(1));
   await propose(1, "fill", [30_000, 1]);
   await clock.advance(10_000);
