@@ -14,9 +14,9 @@ import type { ClientOperation } from "../simulator/engine/trace.ts";
 
 /** These calls take and return the same values as those of `replicate`. The simulator chooses their time limits. */
 export interface DefinitionCalls<State, Commands> {
-  readonly propose: <Name extends keyof Commands & string>(
+  readonly propose: <Name extends keyof Commands & string, Input = never>(
     name: Name,
-    ...input: CallArguments<Commands[Name], never>
+    ...input: CallArguments<Commands[Name], never, Input>
   ) => Promise<CommandResult<Commands[Name]>>;
   readonly read: <Answer = State>(
     select?: (state: DeepReadonly<State>, info: Pick<CommandInfo, "version">) => Answer,

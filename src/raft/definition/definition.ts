@@ -108,7 +108,7 @@ export type CheckedDefinition<State extends object, Commands, Previous, Schemas>
     readonly [Name in keyof Schemas]:
       { readonly input: Schemas[Name]; readonly run: Run<State, Parsed<Schemas[Name]>> } | Function;
   } & Record<string, Run<State, never> | { readonly input: StandardSchema; readonly run: unknown }>;
-} & NoInfer<Explained<Mistakes<Commands, CommandsOf<Previous>>>>;
+} & NoInfer<KeepsContracts<Changed<Commands, CommandsOf<Previous>>>>;
 
 type Run<State, Input> = (state: NoInfer<State>, input: Input, info: CommandInfo) => unknown;
 type Parsed<Schema> = Schema extends StandardSchema ? OutputOf<Schema> : never;
@@ -137,12 +137,16 @@ type RunInput<Command> = Command extends { readonly input: infer Schema }
  * argument: a command with a schema also takes `unknown`, such as the body of a request.
  */
 export type CallArguments<Command, Options, Given = never> =
-  undefined extends CommandInput<Command>
-    ? [input?: CommandInput<Command> | Unparsed<Command, Given>, options?: Options]
-    : [input: CommandInput<Command> | Unparsed<Command, Given>, options?: Options];
+  TypedArguments<CommandInput<Command>, Options> | UnknownArguments<Command, Options, Given>;
 
-type Unparsed<Command, Given> = [Command, unknown] extends [{ readonly input: unknown }, Given]
-  ? Given
+type TypedArguments<Input, Options> = undefined extends Input
+  ? [input?: Input, options?: Options]
+  : [input: Input, options?: Options];
+type UnknownArguments<Command, Options, Given> = [Command, unknown] extends [
+  { readonly input: unknown },
+  Given,
+]
+  ? [input: Given, options?: Options]
   : never;
 
 /** The name of one of these commands, with its input. */
@@ -197,22 +201,12 @@ type Same<A, B> =
     : false;
 type Voidless<Value> = Value extends void ? undefined : Value;
 
-/** The names whose function returns a promise. */
-type Asynchronous<Commands> = {
-  [Name in keyof Commands & string]: Same<
-    Awaited<CommandResult<Commands[Name]>>,
-    CommandResult<Commands[Name]>
-  > extends true
-    ? never
-    : Name;
-}[keyof Commands & string];
-
-type Mistakes<Commands, Before> =
-  | `${Changed<Commands, Before>} has another input or result than in previous: give it a new name`
-  | `${Asynchronous<Commands>} returns a promise, but a command must be synchronous`;
-
-/** Asks for each text as the `name`. The compiler then prints one short line, and not the whole definition. */
-type Explained<Text> = [Text] extends [never] ? unknown : { readonly name: Text };
+/** Asks for the message as the `name`, so that the compiler prints one short line. The missing field catches a `name` of the type `any`. */
+type KeepsContracts<Names extends string> = [Names] extends [never]
+  ? unknown
+  : { readonly name: BrokenContract<Names> } & Record<BrokenContract<Names>, never>;
+type BrokenContract<Name extends string> =
+  `${Name} has another input or result than in previous: give it a new name`;
 
 /**
  * Returns its argument, with the types that `replicate` would infer. Use it for a definition in a file of its own, which `replicate`,

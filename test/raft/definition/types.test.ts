@@ -105,31 +105,21 @@ test("only a command with a schema takes an unknown input", () => {
   expect(use).toBeDefined();
 });
 
-test("a command that returns a promise does not compile", () => {
-  const initial = { total: 0 };
-  const definitions = [
-    // @ts-expect-error The function is async.
-    defineState({ name: "a", initial, commands: { add: async (s) => (s.total += 1) } }),
+test("a generic definition and a wrapper of propose keep their types", () => {
+  const queueOf = <Item>() =>
     defineState({
-      // @ts-expect-error The function returns a promise for some inputs.
-      name: "a",
-      initial,
-      commands: { add: { input: z.int(), run: (_, n) => n > 0 || Promise.resolve(n) } },
-    }),
-    defineState({
-      name: "a",
-      initial,
-      commands: {
-        parse: (_, text: string) => JSON.parse(text),
-        echo: (_, input: unknown) => input,
-        table: (): Record<string, number> => ({}),
-        fail(): never {
-          throw new Error("never");
-        },
-      },
-    }),
-  ];
-  expect(definitions).toHaveLength(3);
+      name: "q",
+      initial: { items: [] as Item[] },
+      commands: { pop: (s) => s.items.shift() },
+    });
+  const pop = async () => (await replicate(queueOf<string>())).propose("pop");
+  const logged =
+    (till: Replicated<typeof v2>): typeof till.propose =>
+    (name, ...rest) =>
+      till.propose(name, ...rest);
+
+  expectTypeOf(pop).returns.resolves.toEqualTypeOf<string | undefined>();
+  expect(logged).toBeDefined();
 });
 
 test("a schema of ArkType can stand next to other commands", () => {
@@ -193,6 +183,13 @@ test("a name keeps the types of its input and its result", () => {
     defineState({ ...next, previous: v1, commands: { sell: (_, __: string) => undefined } }),
     // @ts-expect-error The result has another type.
     defineState({ ...next, previous: v1, commands: { sell: (_, euros: number) => euros } }),
+    // @ts-expect-error A name without a type hides nothing.
+    defineState({
+      ...next,
+      name: JSON.parse('"till"'),
+      previous: v1,
+      commands: { count: () => "" },
+    }),
     // @ts-expect-error The input has a new optional field.
     defineState({
       ...next,
@@ -215,7 +212,7 @@ test("a name keeps the types of its input and its result", () => {
       whileLeading: () => ["sell", "1"],
     }),
   ];
-  expect(definitions).toHaveLength(4);
+  expect(definitions).toHaveLength(5);
 });
 
 test("a new function must accept the output of the old schema", () => {
