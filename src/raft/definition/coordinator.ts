@@ -218,7 +218,7 @@ export class Coordinator implements Supervised, Announcer {
 
   /** The leader names the active version, so that an operator can see the end of a release. */
   get remark(): string | undefined {
-    const { version } = this.#machine;
+    const { version } = this.#machine.header;
     const isLeader = this.#host.leader() === this.#host.id;
     return isLeader && version > 1 ? `reports that version ${version} is active` : undefined;
   }
@@ -238,14 +238,14 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   onAnswer(text: string): void {
-    const [, before] = this.#notice.next ?? [];
+    const [, before, wasStuck] = this.#notice.next ?? [];
     this.#notice = parsed(text);
     this.#recordHandOver(this.#notice);
     this.#report.revision = -1;
     const [version, waitsFor, isStuck] = this.#notice.next ?? [];
     // The first notice after a restart can be older than this member's first response.
     const isStale = `, ${waitsFor}`.includes(`, ${nameOf(this.#host.id)} (no response`);
-    if (isStuck === true && waitsFor !== before && !isStale)
+    if (isStuck === true && (waitsFor !== before || wasStuck !== true) && !isStale)
       this.#host.logger.warn(`version ${version} waits for ${waitsFor}`);
   }
 

@@ -374,7 +374,9 @@ export function upgraded(
   if (state !== old) throw new TypeError(`${rule}, but the field ${missing} is missing`);
   const left = fields.find((name) => Object.hasOwn(old, name) && !Object.hasOwn(initial, name));
   if (left === undefined) return state;
-  throw new TypeError(`the new version adds ${missing} and drops ${left}, so ${rule}`);
+  throw new TypeError(
+    `the new version adds ${missing} and drops ${left}, so ${rule}, or delete ${left}`,
+  );
 }
 
 /** A state such as an array or a `Map` has no fields. @internal */

@@ -201,7 +201,10 @@ test("quorate status exits with 1 while a switch waits for a dead member, and wi
     expect
       .poll(status, LONG_TIMEOUT)
       .toMatchObject({ code, stdout: expect.stringContaining(text) });
-  await shows(0, "\nn1, n2, n3 wait: version 1 is active, and version 2 waits for n3 (older code");
+  await shows(
+    0,
+    "\nEach of n1, n2, n3 waits: version 1 is active, and version 2 waits for n3 (older code",
+  );
 
   await all[2]?.close();
 

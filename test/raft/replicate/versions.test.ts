@@ -132,6 +132,29 @@ test.each<[string, ((state: Record<string, unknown>) => unknown) | undefined]>([
   },
 );
 
+test("a field that an earlier release has removed holds the switch until upgrade deletes it", async () => {
+  const { deploy, read, waitingFor } = await membersOf({ ...v1, initial: { euros: 0, old: 0 } });
+  await deploy(v1, 1);
+  const next = { ...v1, version: 2, previous: v1, initial: { euros: 0, tags: [] } };
+  await deploy(next, 1);
+  expect(waitingFor(1)).toContain("or delete old");
+
+  await deploy({ ...next, upgrade: (state: { old?: number }) => void delete state.old }, 1);
+
+  expect(await read(1)).toEqual({ euros: 0, tags: [] });
+});
+
+test("each member warns about a dead one, also if the leader changes during the release @slow", async () => {
+  const { at, deploy, clock } = await membersOf(v1, v1, v1, v1, v1);
+  await at(5).kill();
+  await clock.advance(3000);
+
+  await deploy(v2, 4, 3, 2, 1);
+  await clock.advance(5000);
+
+  for (const n of [1, 2, 3, 4]) expect(at(n).logger.text).toContain("waits for n5 (no response");
+});
+
 test("a restarted member does not warn that it does not respond itself @slow", async () => {
   const { at, deploy, lead, clock } = await membersOf(v1, v1, v1);
   await deploy(v2, 1);

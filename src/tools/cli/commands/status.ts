@@ -330,7 +330,7 @@ function toText(reports: readonly Report[]): string {
   const shared = sharedWaitsOf(reports);
   const decorated = lines.map((line, at) => decorate(line, reports[at - 1], shared));
   for (const [reason, ids] of shared)
-    decorated.push(styled("yellow", visible(`${ids.join(", ")} wait: ${reason}`)));
+    decorated.push(styled("yellow", visible(`Each of ${[...ids].join(", ")} waits: ${reason}`)));
   const members = reports.flatMap((reply) =>
     "status" in reply && reply.status.members.length > 0 ? reply.status : [],
   );
@@ -354,13 +354,13 @@ function waitOf({ progress, waitingFor }: RemoteStatus): string | undefined {
 }
 
 /** Returns each reason for which several members wait, with their names. It is printed once, below the table. */
-function sharedWaitsOf(reports: readonly Report[]): ReadonlyMap<string, readonly string[]> {
-  const waits = new Map<string, string[]>();
+function sharedWaitsOf(reports: readonly Report[]): ReadonlyMap<string, ReadonlySet<string>> {
+  const waits = new Map<string, Set<string>>();
   for (const { status: each } of reports.filter((reply) => "status" in reply)) {
     const reason = waitOf(each);
-    if (reason !== undefined) waits.set(reason, [...(waits.get(reason) ?? []), each.id]);
+    if (reason !== undefined) waits.set(reason, new Set(waits.get(reason)).add(each.id));
   }
-  return new Map([...waits].filter(([, ids]) => ids.length > 1));
+  return new Map([...waits].filter(([, ids]) => ids.size > 1));
 }
 
 function rowOf(reply: Report): readonly string[] {
