@@ -47,6 +47,9 @@ export const kvApplication: Application<KeyOperation> = {
     const takeEntries = recordEntries(tables);
     const options = { clock, tables, modules: [...modules, ...others], runCommands };
     const member = storeOfBuild(FORMAT_VERSION + Number(isUpgraded), options, limits);
+    // A batch that meets a damaged record ends without a result, and the repair discards its writes.
+    const restore = member.stateMachine.restore.bind(member.stateMachine);
+    member.stateMachine.restore = (...given) => (takeEntries(), restore(...given));
     if (report && excuses) checkWakeUps(member.stateMachine, clock, excuses, report);
     const recorded = withDeliveries({
       ...member,
