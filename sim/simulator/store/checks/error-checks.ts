@@ -65,6 +65,7 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_VERSION_MISMATCH: (failure) =>
     isCertain(failure) &&
     (/^the row .* the migration/.test(failure.error.message) ||
+      isStaleStep(failure) ||
       (failure.isNearlyLate &&
         /^(use\.|table\.(put|compareAndSet)|transaction)/.test(failure.method)) ||
       // An increment waits for the migration of its row, which needs a leader with the active release.
@@ -196,6 +197,11 @@ function isCertain({ method, error }: Failure): boolean {
 
 function hasLease({ method, options }: StartedCall): boolean {
   return /^(lock\.|semaphore\.|election\.run|register)/.test(method) || "lease" in options;
+}
+
+/** A step may not write to a table that an earlier step has read with other migrations. That fails at once. */
+function isStaleStep({ error }: Failure): boolean {
+  return /^the step .* with (\d+) migrations, and this write has (?!\1:)/.test(error.message);
 }
 
 function isReplaced({ excuses }: Failure): boolean {
