@@ -3,6 +3,7 @@
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { MemberClient } from "../../../src/raft/client/member-client.ts";
 import { decodeEntries } from "../../../src/raft/codec/log-entries.ts";
+import { nameOf } from "../../../src/raft/core/bootstrap.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import { decodeResult } from "../../../src/raft/protocol/encoded-result.ts";
 import { pause } from "../../../src/raft/util/scope.ts";
@@ -91,9 +92,15 @@ export async function administer(
           await checks.onBackup(who, backup);
       },
     }[task];
+    // The cluster can have begun with a list that lacks this member.
+    const isStranger =
+      ghost().configuration?.voters.some((each) => nameOf(each.id) === id) !== true;
+    const isRefused = (error: unknown): boolean =>
+      task === "transfer" && isStranger && isRaftError(error, "RAFT_INVALID_OPTION");
     await run().catch((error: unknown) =>
       expect(
-        isRaftError(error) && (FAULTS.test(error.code) || FOREIGN.test(error.message)),
+        isRefused(error) ||
+          (isRaftError(error) && (FAULTS.test(error.code) || FOREIGN.test(error.message))),
         "explained-errors",
         `${who} failed with ${String(error)}`,
       ),

@@ -115,6 +115,8 @@ export class DefinitionsApplication implements Application<DirectCall> {
   readonly #runs = new Set<string>();
   /** The number of commands in the state after the log entries that have ended a batch. */
   readonly #counts = new Map<number, number>();
+  /** The highest version that any member has activated. Without `upgrade`, the model learns of a switch only later. */
+  #activeVersion = 1;
   /** The most commands, and the highest version, that a caller has seen. */
   readonly #newest = { count: 0, version: 1 };
   #ghost!: Ghost;
@@ -138,6 +140,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
     machine.restore = (chunks) => restore(chunks).then(() => this.#checkView(machine, slot));
     const observe = (index: number): void => {
       this.#counts.set(index, countOf(machine.state.value));
+      this.#activeVersion = Math.max(this.#activeVersion, machine.header.version);
       if (index % 4 === 0) this.#checkView(machine, slot);
     };
     return { ...member, observe };
@@ -325,7 +328,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
         this.#rejected.add(id);
         this.#ghost.onChecked("honest");
       }
-      const versions = [before.version, own, this.#model.version, replica.machine.version];
+      const versions = [before.version, own, this.#activeVersion, replica.machine.version];
       const mayLack = versions.some((each) => !this.#program.namesIn(each).includes(name));
       const isRight =
         (isRaftError(error, "RAFT_INVALID_COMMAND") && input.isInvalid) ||
