@@ -27,7 +27,7 @@ export class EventEmitter {
   }
 }
 
-export const process = Object.assign(new EventEmitter(), { versions: { node: "" } });
+export const process = Object.assign(new EventEmitter(), { env: {}, versions: { node: "" } });
 addEventListener("unhandledrejection", ({ reason }) => process.emit("unhandledRejection", reason));
 // This has no effect if the browser has the symbol.
 Reflect.set(Symbol, "asyncDispose", Symbol("asyncDispose"));
