@@ -11,6 +11,7 @@ import type { StoreCommand, Sender } from "../../../../src/store/protocol/comman
 import type { Caller } from "../../../../src/raft/interfaces/transport.ts";
 import { decodeSessionCommand, type SessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import type { GoldenLog } from "../../safety/ghost.ts";
+import { MODULE } from "../features/tables/program.ts";
 
 /** The roles of hostile clients. The keys of their sessions are 1, 2 and 3. All other clients have random keys, and the role of a member. */
 export const HOSTILE_CALLERS: readonly Caller[] = [
@@ -51,10 +52,13 @@ export function partsOf(command: StoreCommand | undefined): readonly StoreComman
   return command === undefined ? [] : [command];
 }
 
-/** The texts that a command writes. Each text is written by only one operation, except in the keys of the library itself. */
+/** The keys of the library itself, and the rows of the drawn tables. Their values can repeat, and the rows have checks of their own. */
+const REPEATING = new RegExp(`^(_|${MODULE}/)`);
+
+/** The texts that a command writes to the other keys. Each text is written by only one operation. */
 export function textsWrittenBy(command: StoreCommand | undefined): readonly string[] {
   return partsOf(command).flatMap((part) =>
-    "value" in part && typeof part.value === "string" && !part.key.startsWith("_")
+    "value" in part && typeof part.value === "string" && !REPEATING.test(part.key)
       ? part.value
       : [],
   );
