@@ -93,18 +93,20 @@ export async function administer(
       },
     }[task];
     // The cluster can have begun with a list that lacks this member.
-    const isStranger =
-      ghost().configuration?.voters.some((each) => nameOf(each.id) === id) !== true;
-    const isRefused = (error: unknown): boolean =>
-      task === "transfer" && isStranger && isRaftError(error, "RAFT_INVALID_OPTION");
-    await run().catch((error: unknown) =>
+    const isVoter = ghost().configuration?.voters.some((each) => nameOf(each.id) === id) === true;
+    await run().catch((error: unknown) => {
+      const isRefused =
+        task === "transfer" && !isVoter && isRaftError(error, "RAFT_INVALID_OPTION");
       expect(
-        isRefused(error) ||
-          (isRaftError(error) && (FAULTS.test(error.code) || FOREIGN.test(error.message))),
+        isRefused || isExpected(error),
         "explained-errors",
         `${who} failed with ${String(error)}`,
-      ),
-    );
+      );
+    });
     await Promise.all([member.close(), client.close(), pause(clock, rng.below(1000))]);
   }
+}
+
+function isExpected(error: unknown): boolean {
+  return isRaftError(error) && (FAULTS.test(error.code) || FOREIGN.test(error.message));
 }

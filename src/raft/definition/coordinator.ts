@@ -216,7 +216,7 @@ export class Coordinator implements Supervised, Announcer {
     );
   }
 
-  /** The leader names the active version, so that an operator can see the end of a release. */
+  /** The leader names the active version, so that an operator can see a switch. */
   get remark(): string | undefined {
     const { version } = this.#machine.header;
     const isLeader = this.#host.leader() === this.#host.id;
