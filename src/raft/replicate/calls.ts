@@ -79,11 +79,17 @@ export class MemberCalls {
       return this.retried({ signal, timeoutMs }, (scope) => {
         if (consistency !== "local" || node.state.lastApplied >= acknowledged)
           return this.ask(query, consistency, scope);
-        this.#askForCommit(acknowledged);
-        const applied = node.waitForApplied(acknowledged, { signal: scope.signal });
-        return applied.then(() => this.ask(query, consistency, scope));
+        return this.untilApplied(acknowledged, scope).then(() =>
+          this.ask(query, consistency, scope),
+        );
       });
     });
+
+  /** Resolves when this member has applied an entry that a caller knows to be committed. */
+  untilApplied(index: LogIndex, { signal }: Scope): Promise<unknown> {
+    this.#askForCommit(index);
+    return this.node.waitForApplied(index, { signal });
+  }
 
   /** Like `RaftNode.read`, but needs no `AbortSignal`, which would cost more than all the rest. */
   ask(query: unknown, consistency: Consistency, scope: Scope): Promise<unknown> {
@@ -253,13 +259,16 @@ export class DefinitionCalls {
     return resultFrom(line);
   }
 
-  async #keptLine(key: string, { signal, timeoutMs }: CallOptions): Promise<string> {
-    const line = await this.#member
-      .read(() => this.#kept.get(key)?.line, { signal, timeoutMs, ...LOCAL })
+  /** Uses no read, because too many other reads would then cost the caller its result. */
+  async #keptLine(key: string, options: CallOptions): Promise<string> {
+    const member = this.#member;
+    await member
+      .retried(options, (scope) => member.untilApplied(member.acknowledged, scope))
       .catch(() => undefined);
+    const { line } = this.#kept.get(key) ?? {};
     this.#kept.delete(key);
     const text = "the command has run, but this member has not computed the leader's large result";
-    return typeof line === "string" ? line : errorLine("RAFT_APPLY_FAILED", "unknown", text);
+    return line ?? errorLine("RAFT_APPLY_FAILED", "unknown", text);
   }
 
   /** Runs a query that can wait for a change. By default, it has no time limit. */

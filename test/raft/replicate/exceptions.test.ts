@@ -3,7 +3,7 @@
 import { EventEmitter, once } from "node:events";
 import { expect, onTestFinished, test } from "vitest";
 import { isRaftError, isRefusal, Refusal } from "../../../src/raft/index.ts";
-import { membersOf } from "./members.ts";
+import { membersOf, membersWith } from "./members.ts";
 
 type Done = { done: string[] };
 
@@ -282,6 +282,17 @@ test("a caller does not get a large result of its own member that the leader has
 
   expect(ends.map(({ status }) => status)).toEqual(["fulfilled", "rejected", "fulfilled"]);
   expect(ends[1]).toMatchObject({ reason: FAILED });
+});
+
+test("a caller gets a large result although its member has no room for reads @slow", async () => {
+  const same = bankOf(() => "a".repeat(600_000));
+  const { at, settle } = await membersWith({ node: { limits: { maxReads: 1 } } }, same, same, same);
+
+  const calls = Array.from({ length: 6 }, () => at(3).propose("pay"));
+
+  expect(await settle(Promise.allSettled(calls))).toMatchObject(
+    calls.map(() => ({ status: "fulfilled" })),
+  );
 });
 
 test("a subclass of Refusal with a name of its own is a refusal, too", async () => {
