@@ -250,7 +250,9 @@ export class DefinitionCalls {
   async #failure(line: string, { signal, timeoutMs = SAVE_MS }: CallOptions): Promise<unknown> {
     const { node, acknowledged, read } = this.#member;
     const saved = async ({ signal: limit }: Scope): Promise<void> => {
-      const due = await read(() => this.#machine.snapshotThrough, { signal: limit, ...LOCAL });
+      const asked = read(() => this.#machine.snapshotThrough, { signal: limit, ...LOCAL });
+      // The call must also wait if there is no room for this read.
+      const due = await asked.catch(() => acknowledged);
       await node.waitForSnapshot(Math.min(acknowledged, due as LogIndex), limit);
     };
     await this.#member

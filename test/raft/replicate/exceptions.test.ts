@@ -353,6 +353,26 @@ test("a lone member that is killed before its snapshot refuses a fix, until that
   expect(await read(1)).toEqual({ done: [] });
 });
 
+test("a failed call waits for the snapshot although its member has no room for reads", async () => {
+  const { at, clock, settle, storageOf } = await membersWith(
+    { node: { limits: { maxReads: 1 } } },
+    old,
+  );
+  const stageChunk = storageOf(1).stageChunk.bind(storageOf(1));
+  storageOf(1).stageChunk = async (...chunk) => {
+    await new Promise<void>((resolve) => clock.setTimer(50, resolve));
+    return stageChunk(...chunk);
+  };
+
+  const savedAtRejection = [1, 2, 3].map(() =>
+    at(1)
+      .propose("freeze")
+      .catch(() => at(1).node.status().snapshotIndex),
+  );
+
+  expect(await settle(Promise.all(savedAtRejection))).not.toContain(0);
+});
+
 const reducer = (state: { users: number }, add: number) =>
   Object.freeze(add === 0 ? state : { users: state.users + add });
 const calling = (add: typeof reducer) => ({
