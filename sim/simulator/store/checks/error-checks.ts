@@ -39,6 +39,7 @@ const NESTING = /^(table\.|channel\.|election\.|service)|\.(run|destroy)$|^trans
 
 const READS =
   /(^|\.)(get|range|list\w*|status|cache|service|result|reached|look|scan|watch|waitFor\w+)$/;
+const ROW_WRITES = /^(table\.(put|compareAndSet)|transaction)/;
 const WATCHES = /watch|cache|^service|^election\.|^channel\.subscribe/;
 const IN_PARTS = /enqueueMany|deletePrefix|^queue\.(redrive|deleteDeadLetters|empty|destroy)$/;
 
@@ -65,9 +66,8 @@ const ALLOWED: Readonly<Partial<Record<RaftErrorCode, (failure: Failure) => bool
   RAFT_VERSION_MISMATCH: (failure) =>
     isCertain(failure) &&
     (/^the row .* the migration/.test(failure.error.message) ||
-      isStaleStep(failure) ||
-      (failure.isNearlyLate &&
-        /^(use\.|table\.(put|compareAndSet)|transaction)/.test(failure.method)) ||
+      (ROW_WRITES.test(failure.method) && (failure.isNearlyLate || isStaleStep(failure))) ||
+      (failure.isNearlyLate && failure.method.startsWith("use.")) ||
       // An increment waits for the migration of its row, which needs a leader with the active release.
       (failure.isNearlyLate && failure.error.message.includes("has not passed the migration"))),
   RAFT_CONFLICT: (failure) =>

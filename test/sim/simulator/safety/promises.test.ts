@@ -50,7 +50,10 @@ test.each([
   ["a full disk without a quota", new RaftError("RAFT_NO_SPACE", "", { outcome: "rejected" })],
   [
     "the error of a step outside of a workflow",
-    rejection("RAFT_VERSION_MISMATCH", 'the step "a" has read the table depot/rows0'),
+    rejection(
+      "RAFT_VERSION_MISMATCH",
+      'the step "a" has read the table depot/rows0 with 0 migrations, and this write has 1: write the row in a command that converts it',
+    ),
   ],
 ])("%s violates explained-errors", async (_, error) => {
   vi.spyOn(Client.prototype, "put").mockRejectedValue(error);
