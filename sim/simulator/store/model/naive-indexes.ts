@@ -98,8 +98,11 @@ export class NaiveIndexes {
     else this.all = this.all.filter((each) => each !== index);
   }
 
-  /** Returns why the indexes refuse some writes that are about to be made together. A contested value belongs to the row that had it first. */
-  violationBy(writes: Writes): Violation | undefined {
+  /**
+   * Returns why the indexes refuse some writes that are about to be made together. A contested value belongs to the row that had it first.
+   * `isOld` says which rows have yet to be migrated.
+   */
+  violationBy(writes: Writes, isOld = (_key: string) => false): Violation | undefined {
     for (const [key, value] of writes)
       for (const index of this.#of(key)) {
         const { name, fields, isEnforced } = index;
@@ -112,7 +115,7 @@ export class NaiveIndexes {
         const moved = new Map(
           [...writes].filter(([each, next]) => !haveSameValues(index, rows.get(each), next)),
         );
-        if (!moved.has(key)) continue;
+        if (!moved.has(key) && !(index.awaitsMigration && isOld(key))) continue;
         if (index.state !== "ready" || index.awaitsMigration)
           return { ...violation, problem: "incomplete" };
         const after = [...[...rows].filter(([each]) => !moved.has(each)), ...moved];

@@ -39,7 +39,7 @@ import { isObject } from "../../../../src/raft/util/check-options.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { endDue, endLease, releaseRemains, type End, type Remains } from "./naive-expiry.ts";
-import { NaiveIndexes } from "./naive-indexes.ts";
+import { NaiveIndexes, type Writes } from "./naive-indexes.ts";
 import { NaiveJobs, type NaiveJob } from "./naive-jobs.ts";
 import { NaiveLocks } from "./naive-locks.ts";
 import { NaiveSchedules } from "./naive-schedules.ts";
@@ -660,7 +660,7 @@ export class StoreModel {
       if (!SUCCESSES.has(tried.status)) return { results: [], failedAt, cause: tried };
       if (length > MAX_ANSWER_LENGTH) return { results: [], failedAt, cause: TOO_LARGE };
     }
-    const violation = this.indexes.violationBy(writes);
+    const violation = this.#violationBy(writes);
     if (violation !== undefined) return { results: [], failedAt: -1, cause: violation };
     const { all } = this.indexes;
     Object.assign(this.indexes, { all: [], paused: all });
@@ -700,7 +700,7 @@ export class StoreModel {
       if (before !== undefined) this.#endAfter(key, former, time, operation.ttlMs);
       return { ...OK, ...this.#restOf(key, time) };
     }
-    const violation = this.indexes.violationBy(new Map([[key, value]]));
+    const violation = this.#violationBy(new Map([[key, value]]));
     if (violation !== undefined) return violation;
     const lease = "lease" in operation ? operation.lease?.id : undefined;
     if (lease !== undefined && !this.#hasLease(lease)) return LOST;
@@ -719,6 +719,10 @@ export class StoreModel {
     if (operation.type === "increment")
       return { status, previous: before, ...this.#restOf(key, time) };
     return operation.previous === true ? { status, previous: before } : OK;
+  }
+
+  #violationBy(writes: Writes): Violation | undefined {
+    return this.indexes.violationBy(writes, (key) => this.#awaitedBy(key) !== undefined);
   }
 
   /** Returns the last migration of a row's table if the row is old, and the pass has yet to reach it. */

@@ -258,6 +258,43 @@ describe("store rule 237: uniqueness does not lapse during a migration", () => {
     expect(await failure(twin)).toMatchObject({ statusCode: 409 });
     expect(await done(db.listMigrations())).toMatchObject([{ state, failedRows: 0 }]);
   });
+
+  const longer = shopOf(
+    table(User)
+      .migrate("longer", (row: Old) => ({ ...row, email: `${row.email}x` }))
+      .unique("byEmail", "email"),
+  );
+
+  test.for(["put", "transaction"])(
+    "a %s cannot give a row its value from before the migration, if another row gets that @slow",
+    async (call) => {
+      const old = shopOf(table(User).unique("byEmail", "email"));
+      const { db, done, failure, deploy } = await start([old], { size: 4, indexRows: 1 });
+      const emails = [...Array.from({ length: 30 }, (_, at) => `${at}`), "z", "zx"];
+      await done(
+        Promise.all(emails.map((email) => db.put(`shop/users/${email}`, { email, city: "Oslo" }))),
+      );
+      for (const id of ["n3", "n4"]) await deploy(id, [longer]);
+      await done(steerRelease(db, "promote", (await done(db.listReleases()))[1]?.id ?? ""));
+      // This write waits until the migration has begun.
+      await done(db.table(longer, "users").put("0", { email: "0x", city: "Oslo" }));
+      expect(await done(db.listMigrations())).toMatchObject([{ state: "running" }]);
+
+      const row = { email: "zx", city: "Rome" };
+      const twin =
+        call === "put"
+          ? db.table(longer, "users").put("zx", row)
+          : db.transaction({
+              then: [
+                { type: "delete", key: "shop/users/zx" },
+                { type: "put", key: "shop/users/zx", value: row },
+              ],
+            });
+
+      expect(await failure(twin as Promise<unknown>)).toMatchObject({ statusCode: 409 });
+      expect(await done(db.listMigrations())).toMatchObject([{ state: "done", failedRows: 0 }]);
+    },
+  );
 });
 
 describe("store rule 382: a new default in place of a stored field", () => {

@@ -247,6 +247,8 @@ export class TableChecks {
     // A member cannot know the values of a row that it fails to migrate.
     const isAhead = (key: string) => table.prefix + key >= next && key !== FRAGILE;
     const awaited = new Map([...rows].filter(([key, row]) => isOld(row) && isAhead(key)));
+    // A row that the first pass has yet to reach already holds its migrated values.
+    const holders = new Map([...current, ...(this.#passed.has(pass) ? [] : upToDate(awaited))]);
     for (const { name, kind } of table.indexes) {
       const index = store.indexes.all.find(
         (each) => each.name === name && each.state !== "dropping",
@@ -270,7 +272,7 @@ export class TableChecks {
           `${name} is dropped at index ${at}, but its release is active`,
         );
       for (const { equal } of kind === "unique" ? placed(current) : []) {
-        const count = isComplete(equal) ? placed(current, equal).length : 0;
+        const count = isComplete(equal) ? placed(holders, equal).length : 0;
         if (count > 1 && count > placed(upToDate(before), equal as IndexValue[]).length)
           this.#report(
             "index-constraints-hold",
