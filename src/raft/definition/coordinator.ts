@@ -375,7 +375,7 @@ export class Coordinator implements Supervised, Announcer {
    *
    * 1. If there is a witness and a majority reports the same exceptions, it confirms those.
    * 2. If a voter reports no exceptions, it hands over to that voter.
-   * 3. If there is a witness, it confirms the report with the fewest exceptions, once a majority has answered.
+   * 3. If there is a witness and a majority reports exceptions, it confirms the report with the fewest.
    * 4. Otherwise it waits until an operator accepts the failure.
    */
   #settle(
@@ -406,8 +406,10 @@ export class Coordinator implements Supervised, Announcer {
     const intact = answered.filter((each) => each.exceptions?.[0] === 0 && each.canLead);
     if (intact.length > 0) return void members.handOver(intact);
     const [fewest] = harmless;
-    if (fewest === undefined) return this.#accept(all, answered, time);
-    return members.isMajority(answered) ? confirm(fewest) : undefined;
+    // A member without exceptions does not count, because it may be silent only for a moment.
+    const doubting = answered.filter((each) => each.exceptions?.[0] !== 0);
+    if (fewest !== undefined && members.isMajority(doubting)) return confirm(fewest);
+    return this.#accept(all, answered, time);
   }
 
   /** Confirms the exceptions that an operator has accepted, once a copy of the log is saved. */

@@ -98,6 +98,25 @@ test.each([
   },
 );
 
+test("a leader that throws alone does not impose its state if the others fall silent after their answer @slow", async () => {
+  const { at, clock, read, network } = await membersOf(old, next, next, next, next);
+  const carry = network.carry.bind(network);
+  network.carry = (sender, message) => {
+    if (message.type !== "Announcement" || !/^n[45]/.test(message.from)) carry(sender, message);
+  };
+  void at(1)
+    .propose("freeze")
+    .catch(() => undefined);
+  await clock.advance(500);
+
+  for (const n of [2, 3]) await at(n).kill();
+  await clock.advance(11_000);
+  network.carry = carry;
+
+  await clock.advance(10_000);
+  expect(await read(4)).toEqual({ done: ["freeze"] });
+});
+
 test("an overruled member that gets no state soon names a way out, and asks again @slow", async () => {
   const { clock, propose, read, lostTypes, waitingFor } = await membersOf(old, old, next);
   lostTypes.add("SnapshotChunk");
