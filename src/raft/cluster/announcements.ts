@@ -91,8 +91,8 @@ export class Announcements implements Part {
     const all = membersOf(configuration).map(({ id }): LedMember => {
       const [isSelf, peer] = [id === options.id, leadership.progress.get(id)];
       const heardAt = isSelf ? now : (peer?.heardAt ?? -Infinity);
-      const isEligible =
-        now - heardAt < options.electionTimeoutMs && peer?.health.isIneligible !== true;
+      const responds = now - heardAt < options.electionTimeoutMs;
+      const isIneligible = responds && peer?.health.isIneligible === true;
       const silentMs = listedAt - Math.max(heardAt, leadership.startedAt);
       return {
         id,
@@ -102,7 +102,8 @@ export class Announcements implements Part {
         isUnreachable: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
         formatVersion: (isSelf ? this.#settings : this.#node.members.introductionOf(id))
           ?.formatVersion,
-        canLead: isEligible && isVoter(configuration, id),
+        canLead: responds && !isIneligible && isVoter(configuration, id),
+        isIneligible,
         keepsUp: peer !== undefined && peer.health.lastApplied >= peer.health.awaitedIndex,
         answer: (text) => {
           const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;

@@ -371,11 +371,11 @@ export class Coordinator implements Supervised, Announcer {
 
   /**
    * Ends this leader's doubt with the first of these steps that applies. So a single member with other code can neither block the rest nor force
-   * its state on them.
+   * its exceptions on a majority that has none.
    *
    * 1. If there is a witness and a majority reports the same exceptions, it confirms those.
    * 2. If a voter reports no exceptions, it hands over to that voter.
-   * 3. If there is a witness and a majority reports exceptions, it confirms the report with the fewest.
+   * 3. If there is a witness and a majority has exceptions or is ineligible, it confirms the report with the fewest.
    * 4. Otherwise it waits until an operator accepts the failure.
    */
   #settle(
@@ -406,9 +406,9 @@ export class Coordinator implements Supervised, Announcer {
     const intact = answered.filter((each) => each.exceptions?.[0] === 0 && each.canLead);
     if (intact.length > 0) return void members.handOver(intact);
     const [fewest] = harmless;
-    // A member without exceptions does not count, because it may be silent only for a moment.
-    const doubting = answered.filter((each) => each.exceptions?.[0] !== 0);
-    if (fewest !== undefined && members.isMajority(doubting)) return confirm(fewest);
+    // A member with an intact state and no exceptions does not count, because it may be silent only for a moment.
+    const affected = answered.filter((each) => each.exceptions?.[0] !== 0 || each.isIneligible);
+    if (fewest !== undefined && members.isMajority(affected)) return confirm(fewest);
     return this.#accept(all, answered, time);
   }
 

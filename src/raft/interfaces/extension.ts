@@ -150,6 +150,8 @@ export interface LedMember {
   readonly formatVersion: number | undefined;
   /** Whether it is a voter that responds and has an intact state. */
   readonly canLead: boolean;
+  /** Whether it responds, but its state is wrong, lost or in doubt. */
+  readonly isIneligible: boolean;
   /** Whether it is a follower that has applied the log, except for the entries of about the last election timeout. */
   readonly keepsUp: boolean;
   readonly answer: (text: string) => void;

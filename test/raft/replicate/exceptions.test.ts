@@ -543,3 +543,16 @@ test("a member that differs from the majority keeps its state until an operator 
   expect(await settle(at(1).node.repair({ from: ["n2"] }))).toHaveProperty("index");
   expect(await read(1)).toEqual({ done: [] });
 });
+
+test("an exception is confirmed although the only other member that is up differs, and has not thrown @slow", async () => {
+  const canary = bankOf((state: Done, name) => state.done.push(name, name));
+  const { at, clock, propose, settle } = await membersOf(old, old, canary);
+  await propose(1, "pay");
+  for (const _ of [1, 2, 3]) await settle(at(1).node.verify()).then(() => clock.advance(500));
+  await at(2).kill();
+  await clock.advance(2000);
+
+  await expect(propose(1, "freeze")).rejects.toMatchObject(FAILED);
+
+  expect(await propose(1, "pay")).toBe(2);
+});
