@@ -28,6 +28,12 @@ export class Agenda {
     this.#first = "";
   }
 
+  /** Forgets the names of a command that has not ended, after the tables were replaced. */
+  discard(): void {
+    this.#names.clear();
+    this.#first = undefined;
+  }
+
   /** Removes all names, and runs the steps of `handle` for each. `handle` must not add names. */
   *takeAll(handle: (name: string) => Steps): Steps {
     while (!this.isEmpty) {
