@@ -42,7 +42,7 @@ export const kvApplication: Application<KeyOperation> = {
     );
     const others = new Set(FEATURES.flatMap((feature) => feature.modules ?? []));
     const { nowUs } = scheduler;
-    for (const each of [moduleFor(schedule, clock, nowUs), notaryFor(schedule, nowUs)])
+    for (const each of [moduleFor(schedule, clock, scheduler), notaryFor(schedule, nowUs)])
       if (each !== undefined) others.add(each);
     const takeEntries = recordEntries(tables);
     const options = { clock, tables, modules: [...modules, ...others], runCommands };

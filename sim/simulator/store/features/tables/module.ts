@@ -113,7 +113,12 @@ export function moduleOf(program: Program, clock: Clock, build: Build, extras: E
  * Returns the module of a member that starts now, if the run needs one. The deployment brings a version with more migrations. The first build
  * may lack some indexes. A later restart then adds some, and rolls others back. The deployment adds and drops some, and its late builds add dropped ones again.
  */
-export function moduleFor(schedule: Schedule, clock: Clock, nowUs: number): Module | undefined {
+export function moduleFor(
+  schedule: Schedule,
+  clock: Clock,
+  time: { readonly nowUs: number },
+): Module | undefined {
+  const { nowUs } = time;
   const program = programOf(schedule);
   if (program === undefined) return undefined;
   const { seed, features } = program;
@@ -129,8 +134,10 @@ export function moduleFor(schedule: Schedule, clock: Clock, nowUs: number): Modu
       !features.has("other indexes") ||
       new Rng(seed, `${name} in ${isShared ? isLater : nowUs}`).chance(600_000),
     onMigrate(key) {
-      // This stands for a bug that a later leader may not have. The dry run misses it, or the rollout would halt.
-      const isAtRisk = features.has("failing migrations") && key === FRAGILE;
+      // This stands for a bug that a later leader may not have. The first dry run misses it, but a later one halts the rollout.
+      // So it ends with the other faults.
+      const isOver = time.nowUs >= 1000 * schedule.durationMs;
+      const isAtRisk = features.has("failing migrations") && key === FRAGILE && !isOver;
       if (isAtRisk && (runs += 1) > program.tables.length && luck.chance(400_000))
         throw new Error("a bug");
     },
