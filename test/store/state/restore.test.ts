@@ -76,6 +76,10 @@ test("a member that is restored after a command has met damage goes on like an i
     } catch (error) {
       if (error !== DAMAGE) throw error;
       repairs += 1;
+      // An operator's repair first keeps the old state aside, which must not read the damaged record again.
+      tables.memory.failsAt = tables.memory.usedBytes + 1;
+      await chunksOf(repaired);
+      tables.memory.failsAt = -1;
       const isBefore = rng.chance(500_000);
       await repaired.restore(ReadableStream.from(isBefore ? before : after));
       if (isBefore) results = await repaired.apply(entries);
