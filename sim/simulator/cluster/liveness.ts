@@ -294,8 +294,8 @@ function checkWaiting({ processes, safety }: Simulation, waiting: readonly numbe
 }
 
 /**
- * Whether a node has met damage, and none of these nodes has a whole copy. Such a node votes, has met no damage, and can catch up from the log
- * of each other one. It may be down, because it is about to start.
+ * Whether a node has met damage, a second copy was damaged or lost, and none of these nodes has a whole copy. A node with such a copy votes,
+ * has met no damage, and can catch up from the log of each other one. It may be down, because it is about to start.
  */
 function needsRescue(
   { processes, safety, schedule }: Simulation,
@@ -311,8 +311,10 @@ function needsRescue(
       ? !isDamaged && slot !== schedule.stateOnDisk?.fragile && disk.durable.holds(compacted)
       : node.state.lastApplied >= index) &&
     ghost.configuration?.voters.some(({ id }) => id === ghost.viewOn(disk.durable)?.id) === true;
-  const hasRot = processes.some(({ incarnation }) => incarnation?.hasReadRot === true);
-  return hasRot && messages.rotten.size > 1 && !processes.some(isWhole);
+  const damaged = processes.find(({ incarnation }) => incarnation?.hasReadRot === true);
+  const isSecondGone =
+    messages.rotten.size > 1 || processes.some((each) => each.hasLostState && each !== damaged);
+  return damaged !== undefined && isSecondGone && !processes.some(isWhole);
 }
 
 function heal(simulation: Simulation, core: readonly number[]): void {

@@ -121,6 +121,8 @@ export class SimProcess {
   misreads = false;
   /** The node has stopped because of a damaged disk, or a platform has no instance on it. It stays down. */
   isLost = false;
+  /** Whether a crash has erased the node's state at some time. */
+  hasLostState = false;
   /** Number of members in the node's list, in addition to itself. */
   listed: number = Infinity;
   /** Whether the running process has other options than the usual ones of the schedule. */
@@ -282,7 +284,10 @@ export class SimProcess {
     // No other member has the state of an only voter, whose log may be compacted.
     const fragile = hasOneVoter() ? undefined : schedule.stateOnDisk?.fragile;
     const { rng } = this.disk.device;
-    if (fragile === this.slot && rng.chance(LOST_STATE_PPM)) return this.#state?.erase();
+    if (fragile === this.slot && rng.chance(LOST_STATE_PPM)) {
+      this.hasLostState = true;
+      return this.#state?.erase();
+    }
     this.#state?.crash();
     if (fragile !== undefined && rng.chance(ROTTEN_STATE_PPM)) this.#state?.rot();
   }

@@ -14,7 +14,7 @@ export type Happened = (...events: readonly string[]) => boolean;
 export const EXCUSES = {
   /** The liveness phase is left out, because the disks that are left cannot elect a leader or bootstrap a cluster. */
   lostMajority: [],
-  /** A member restarts with a healed state, in place of an operator's rescue, because several members have read a damaged record and no voter has a whole copy. */
+  /** A member restarts with a healed state, in place of an operator's rescue, because several members have damaged or lost states and no voter has a whole copy. */
   damagedCopies: [],
   /** A client has used a cluster that is gone, so the model of the present one says nothing about its beliefs. */
   newCluster: ["new cluster"],
