@@ -44,7 +44,7 @@ function watched(child: ChildProcess): ChildProcess {
 }
 
 export class Child extends EventEmitter<ChildEvents> {
-  /** All children, also those that have ended. */
+  /** All children, also those that have ended, unless the benchmark has killed them on purpose. */
   static readonly byPid = new Map<number, Child>();
   readonly #process: ChildProcess;
   readonly #name: string;
@@ -171,6 +171,7 @@ export class Child extends EventEmitter<ChildEvents> {
 
   /** Sends SIGKILL and waits until the process has ended. */
   async kill(): Promise<void> {
+    Child.byPid.delete(this.pid);
     await killServer(this.#process);
   }
 }
