@@ -140,8 +140,18 @@ test("a lost key is found, the member stops answering, and repair heals it, all 
   });
 });
 
-test("the members find a changed bit in a key of LevelDB by themselves @nightly", async () => {
+test("the members find a lost key by themselves @nightly", async () => {
   const { run, tamper, untilQuarantine, endLoad } = await loadedCluster("--verify-every", "1000");
+  await tamper(deleteKey);
+  await untilQuarantine();
+  expect(await run("repair", "n2", "--yes")).toMatchObject({ code: 0 });
+  await endLoad();
+});
+
+test("a member finds a changed bit in a key of LevelDB, and heals without an operator @nightly", async () => {
+  const { cluster, client, run, tamper, endLoad } = await loadedCluster();
+  let log = "";
+  cluster.on("log", (id, line) => (log += id === "n2" ? `${line}\n` : ""));
   await tamper(async (path) => {
     // The test can only find a key in a file that is not compressed.
     const database = new Level(path, { compression: false, valueEncoding: "view" });
@@ -161,7 +171,14 @@ test("the members find a changed bit in a key of LevelDB by themselves @nightly"
     }
     expect(flips).toBeGreaterThan(0);
   });
-  await untilQuarantine();
-  expect(await run("repair", "n2", "--yes")).toMatchObject({ code: 0 });
+  await vi.waitFor(
+    () => expect(log).toMatch(/its state is damaged[^]*has replaced its state/),
+    LONG_TIMEOUT_MS,
+  );
   await endLoad();
+
+  expect((await run("verify")).stdout).toContain("n1, n2, n3 were equal at index");
+  await makeLeader(client, "n2");
+  const entries = await Promise.all(KEYS.map((key) => client.get(key)));
+  expect(entries.map((entry) => entry?.value)).toEqual(KEYS.map((key) => key.length));
 });
