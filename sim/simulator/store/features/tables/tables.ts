@@ -34,6 +34,9 @@ import { gives, isOutdated, propertyOf, rowsFor, rowsOf, TableChecks } from "./t
 /** The only row whose lifetime other calls change. */
 const PROLONGED = "a";
 
+/** Finds the key in a finding about a unique index. */
+const DUPLICATE = /change or delete it \("([^"]+)"/g;
+
 /** Each seed leaves out some of these calls, and some ways to write and to read. */
 const CALLS = { command, put, race, write, read, enqueue, carry, list };
 const UNTYPED = ["untyped", "increment", "untypedSwap", "untypedCopy"] as const;
@@ -378,9 +381,17 @@ function list(each: Visit): Promise<Step> {
 async function complete(process: Process): Promise<Step> {
   const { store, clock, timeoutMs } = process;
   const deadline = clock.now() + (2 * timeoutMs) / 3;
-  const advance = async (): Promise<readonly IndexInfo[]> => {
+  const advance = async (): Promise<readonly object[]> => {
     const all = await store.listIndexes();
     const releases = await store.listReleases();
+    const instances = releases.flatMap((each) => each.instances);
+    // Without a ready instance no call runs. So this follows the advice of the findings, and deletes the rows that they name.
+    if (instances.every(({ state }) => state !== "ready")) {
+      const text = instances.flatMap(({ findings }) => findings).join();
+      const named = new Set(Array.from(text.matchAll(DUPLICATE), ([, key = ""]) => key));
+      for (const key of named) await store.delete(key);
+      if (named.size > 0) return instances;
+    }
     const added = releases
       .filter((each) => each.instances.some(({ state }) => state === "ready"))
       .flatMap(({ changes }) => changes.filter((text) => text.startsWith("adds")));
