@@ -81,7 +81,7 @@ function bundleDashboard() {
     bundle: true,
     minify: true,
     format: "esm",
-    target: "es2023",
+    target: "es2025",
     banner: {
       js: `/* Contains Preact.\n\n${readFileSync("node_modules/preact/LICENSE", "utf8")}*/`,
     },
@@ -95,7 +95,7 @@ function bundleReport() {
     outfile: join("dist", REPORT_PAGE, "script.js"),
     bundle: true,
     format: "esm",
-    target: "es2023",
+    target: "es2025",
   });
 }
 

@@ -24,7 +24,7 @@ export function build(
   symlinkSync(join(project, "node_modules"), join(folder, "node_modules"), "junction");
   for (const file of new Set(changes.map((change) => change.file))) {
     const source = changes.filter((change) => change.file === file).reduce(changed, read(file));
-    const options = { loader: "ts", target: "es2023", tsconfigRaw: read("tsconfig.json") } as const;
+    const options = { loader: "ts", target: "es2025", tsconfigRaw: read("tsconfig.json") } as const;
     const code = transformSync(source, options).code.replaceAll(/("\.[^"\n]+)\.ts"/g, '$1.js"');
     writeFileSync(join(folder, "dist", file.replace(/ts$/, "js")), code);
   }

@@ -211,9 +211,9 @@ async function appendArrives(world: World, entries: readonly Entry[]): Promise<v
   assert.equal(received.entries.length, entries.length);
   // Compares the entries one by one, because `deepEqual` would take long.
   for (const [at, entry] of entries.entries()) {
-    const copy = received.entries[at];
+    const copy: Entry | undefined = received.entries[at];
     assert(entry.kind === "command" && copy?.kind === "command");
-    const isSame =
+    const isSame: boolean =
       copy.index === entry.index &&
       copy.term === entry.term &&
       copy.time === entry.time &&

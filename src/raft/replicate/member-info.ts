@@ -8,6 +8,7 @@
  * ```
  */
 
+import type { EventEmitter } from "node:events";
 import { existsSync, readFileSync, statSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -15,6 +16,7 @@ import type { Role, Term } from "../core/types.ts";
 import { messageOf, RaftError, type LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { Logger } from "../interfaces/logger.ts";
+import type { RaftNodeEvents } from "../node/events.ts";
 import type { RaftNode } from "../node/node.ts";
 import { createFolder, isGone, lockFolder, PRIVATE_FILE, rename, rm } from "../util/folders.ts";
 import type { FileId } from "../util/folders.ts";
@@ -101,9 +103,12 @@ export function readMemberInfo(folder: string): MemberInfo | undefined {
   }
 }
 
+/** A running node with any state machine. */
+export type ObservedNode = EventEmitter<RaftNodeEvents> & Pick<RaftNode, "id" | "status">;
+
 /** Logs the start, and later changes of the role and the leader. The member logs its own failure. */
 export function logStart(
-  member: Pick<RaftNode, "on" | "id">,
+  member: ObservedNode,
   logger: Logger,
   address: string | undefined,
   data: string,
@@ -120,7 +125,7 @@ export function logStart(
  * Call it before the folder is unlocked, because the last events of a member can come after its stop.
  */
 export function keepMemberInfo(
-  member: Pick<RaftNode, "on" | "off" | "status">,
+  member: ObservedNode,
   { data, others }: ServiceSettings,
   logger: Logger,
   complete = (info: MemberInfo): MemberInfo => info,

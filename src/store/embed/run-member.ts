@@ -9,8 +9,8 @@ import { Scope } from "../../raft/util/scope.ts";
 import { prepareFolder } from "../../raft/replicate/prepare-folder.ts";
 import { USERS } from "./folder-processes.ts";
 import { HealthServer } from "./health-server.ts";
-import { runMember, type Member } from "./member.ts";
-import { keepMemberInfo } from "../../raft/replicate/member-info.ts";
+import { runMember } from "./member.ts";
+import { keepMemberInfo, type ObservedNode } from "../../raft/replicate/member-info.ts";
 import { decodeCommand, FORMAT_VERSION, isData, STORE_NAME } from "../protocol/commands.ts";
 import { fingerprintOf, type StoreMemberInfo } from "./member-info.ts";
 import type { Settings } from "./options.ts";
@@ -46,7 +46,7 @@ export async function serve(
   const health = `http://127.0.0.1:${server.port}${path}`;
   const running = new Scope(systemClock, signal);
   let endInfo: (() => Promise<void>) | undefined;
-  const onStarted = (member: Member, code: Partial<StoreMemberInfo>): void => {
+  const onStarted = (member: ObservedNode, code: Partial<StoreMemberInfo>): void => {
     endInfo = keepMemberInfo(member, settings, logger, (common) => {
       const info = { ...common, health, modules, ...code };
       onInfo(info);

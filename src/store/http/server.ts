@@ -102,12 +102,12 @@ export async function serveHttp(client: Client, options: HttpServerOptions): Pro
     setCredentials(changes) {
       checkOptions(changes, { token: rules.token, tls: rules.tls });
       if (changes.tls !== undefined) {
-        if (!("setSecureContext" in server))
+        if (tls === undefined)
           throw rejection(
             "RAFT_INVALID_OPTION",
             "HTTPS cannot be introduced at run time: start again with it",
           );
-        server.setSecureContext(checked(changes.tls));
+        (server as TlsServer).setSecureContext(checked(changes.tls));
       }
       if (changes.token !== undefined) front.setToken(changes.token);
     },
