@@ -2,7 +2,7 @@
 
 import { once } from "node:events";
 import { createServer, type AddressInfo } from "node:net";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { Job } from "../../bench/load/job.ts";
 import { Replies, requestOf } from "../../bench/redis/replies.ts";

@@ -3,7 +3,7 @@
 import childProcess from "node:child_process";
 import { subscribe } from "node:diagnostics_channel";
 import { syncBuiltinESMExports } from "node:module";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { TestRunner, type RunnerTestCase, type TestContext } from "vitest";
 import { seed } from "./seed.ts";
 

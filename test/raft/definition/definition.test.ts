@@ -1,7 +1,7 @@
 /** The state machine of `replicate`: its values, its reads, and its commands. */
 
 import { isDeepStrictEqual } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { jsonCommand, resultFrom } from "../../../src/raft/definition/commands.ts";
 import { Coordinator } from "../../../src/raft/definition/coordinator.ts";

@@ -1,6 +1,6 @@
 /** The values of a definition: in commands, snapshots and comparisons. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
 import { HeldState } from "../../../src/raft/definition/held-state.ts";

@@ -1,7 +1,7 @@
 /** `itemsOf` behaves like a generator that yields the items of all pages. */
 // @module-tag slow
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { itemsOf } from "../../../src/raft/util/promises.ts";
 

@@ -3,7 +3,7 @@
 
 import { once } from "node:events";
 import { connect, createServer, type AddressInfo } from "node:net";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, onTestFinished, test } from "vitest";
 import { ROUTES } from "../../../src/store/http/routes.ts";
 import type { Schema } from "../../../src/store/http/shapes.ts";

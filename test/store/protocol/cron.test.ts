@@ -1,6 +1,6 @@
 /** Tests of cron expressions, also against a model that looks at every minute. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { RaftError } from "../../../src/raft/errors.ts";
 import { Cron } from "../../../src/store/protocol/cron.ts";

@@ -1,7 +1,7 @@
 /** Compares indexes with filtering and sorting the rows, after random writes and steps of their builds. */
 // @module-tag slow
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import { clientIndex } from "../../../src/store/client/table.ts";

@@ -1,7 +1,7 @@
 /** The codec of values has its own decoder for texts. */
 // @module-tag slow
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { versionedValueCodec } from "../../../src/store/state/record-codecs.ts";
 

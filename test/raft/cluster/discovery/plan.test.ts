@@ -1,6 +1,6 @@
 /** Properties of the leader's plan (rules 131, 132, 135 and 137), for any view. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { MembershipChange } from "../../../../src/raft/core/types.ts";
 import {

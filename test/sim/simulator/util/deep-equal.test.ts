@@ -1,7 +1,7 @@
 /** Tests of `deepEqual`, which the checks of answers and messages use. */
 
 import { isDeepStrictEqual } from "node:util";
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { deepEqual } from "../../../../sim/simulator/util/deep-equal.ts";
 

@@ -1,7 +1,7 @@
 /** Tests the one form of a range, `scan`, `deletePrefix`, and a watch without its state. */
 // @module-tag slow
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { defineModule, table } from "../../../../src/index.ts";
 import type { Client, RangeOptions, RangePage, ScanOptions } from "../../../../src/index.ts";

@@ -1,6 +1,6 @@
 /** Tests of keys that expire. */
 
-import fc from "fast-check";
+import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";
