@@ -22,10 +22,7 @@ const TOOLS = {
   explore: ["visits all states of a few cores", "node dist/sim/tools/model-checker/main.js"],
   healing: ["takes real instances through accidents", `${ISOLATED}/drills.mjs`],
   instances: ["measures what more instances cost", `${ISOLATED}/sizes.mjs`],
-  "record-formats": [
-    "records the formats of this build",
-    "node --import tsx test/formats/record.ts",
-  ],
+  "record-formats": ["records the formats of this build", "node test/formats/record.ts"],
   reference: [
     "writes the API pages",
     `npx --yes --package ${TYPEDOC.join(" --package ")} typedoc --options scripts/typedoc.config.mjs`,

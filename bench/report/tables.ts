@@ -76,13 +76,7 @@ export function groupedBy<Item>(
   items: readonly Item[],
   keyOf: (item: Item) => string,
 ): [Item, ...Item[]][] {
-  const groups = new Map<string, [Item, ...Item[]]>();
-  for (const item of items) {
-    const group = groups.get(keyOf(item));
-    if (group === undefined) groups.set(keyOf(item), [item]);
-    else group.push(item);
-  }
-  return [...groups.values()];
+  return [...Map.groupBy(items, keyOf).values()] as [Item, ...Item[]][];
 }
 
 export function labelText({ what, load }: Label): string {

@@ -50,7 +50,7 @@ export type { StoreReader } from "./tables/records.ts";
 export { STATE, verifyFormat } from "./replicate/data-folder.ts";
 export { withIdentity } from "./replicate/identity.ts";
 export { keepMemberInfo, logStart, SharedFolder } from "./replicate/member-info.ts";
-export type { MemberInfo } from "./replicate/member-info.ts";
+export type { MemberInfo, ObservedNode } from "./replicate/member-info.ts";
 export { limitOfClose, serviceSettingsOf } from "./replicate/options.ts";
 export type { ServiceSettings } from "./replicate/options.ts";
 export { prepareFolder } from "./replicate/prepare-folder.ts";

@@ -28,8 +28,8 @@ describe("a histogram", () => {
     ]);
   });
 
-  test("percentiles are at most 1/128 too high and never too low", () => {
-    fc.assert(
+  test("percentiles are at most 1/128 too high and never too low", async () => {
+    await fc.assert(
       fc.property(latencies, percents, (values, percent) => {
         const exact = percentileOf(values, percent);
         const found = histogramOf(values).percentile(percent);
@@ -39,8 +39,8 @@ describe("a histogram", () => {
     );
   });
 
-  test("adding histograms gives the histogram of all their values @slow", () => {
-    fc.assert(
+  test("adding histograms gives the histogram of all their values @slow", async () => {
+    await fc.assert(
       fc.property(latencies, latencies, (some, others) => {
         const added = Histogram.of(histogramOf(some).counts, histogramOf(others).counts);
         expect(added.counts).toEqual(histogramOf([...some, ...others]).counts);

@@ -21,7 +21,7 @@ test("a request contains the length of each word in bytes", () => {
   expect(requestOf("SET", "key", "grün")).toBe("*3\r\n$3\r\nSET\r\n$3\r\nkey\r\n$5\r\ngrün\r\n");
 });
 
-test("replies are read one by one, wherever the network splits them", () => {
+test("replies are read one by one, wherever the network splits them", async () => {
   const reply = fc.constantFrom(
     { text: "+OK\r\n", error: undefined },
     { text: "$5\r\na\r\nbc\r\n", error: undefined },
@@ -29,7 +29,7 @@ test("replies are read one by one, wherever the network splits them", () => {
     { text: "$-1\r\n", error: undefined },
     { text: "-MISCONF the disk is full\r\n", error: "MISCONF the disk is full" },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(reply), fc.array(fc.nat()), (replies, cuts) => {
       const bytes = Buffer.from(replies.map(({ text }) => text).join(""));
       const told: (string | undefined)[] = [];

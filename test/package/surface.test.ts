@@ -10,8 +10,8 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { Command, type CommandUnknownOpts } from "commander";
-import { API, SymbolFlags } from "typescript/unstable/sync";
-import type { Checker, Symbol as Declared, Type } from "typescript/unstable/sync";
+import { API, SymbolFlags } from "typescript/sync";
+import type { Checker, Symbol as Declared, Type } from "typescript/sync";
 import { beforeAll, expect, test } from "vitest";
 import { COMMANDS } from "../../src/tools/cli/run.ts";
 
@@ -46,7 +46,7 @@ beforeAll(() => {
   writeFileSync(config, JSON.stringify({ compilerOptions, files }));
   const api = new API({ cwd: root });
   try {
-    const project = api.updateSnapshot({ openProjects: [config] }).getProject(config);
+    const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
     if (project === undefined) throw new Error("the compiler has not opened the project");
     const { program, checker } = project;
     all = ENTRY_POINTS.flatMap(({ path, file }) => {

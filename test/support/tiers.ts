@@ -18,7 +18,7 @@ if (process.env["MODE"] === "fast") {
   syncBuiltinESMExports();
 }
 
-// Node 20 parses these certificates at each start, which can take a quarter of a second. Only the separate tests download anything.
+// Node reads these certificates at each start. Only the separate tests download anything.
 if (process.env["MODE"] !== "separate") delete process.env["NODE_EXTRA_CA_CERTS"];
 
 /** Sends the output of a stream to the console, which Vitest shows only for tests that fail. */

@@ -177,8 +177,7 @@ export class MemberClient implements AsyncDisposable {
   }
 
   async #relayedStatus(id: string): Promise<RemoteStatus> {
-    const opening = this.#relayed.get(id) ?? this.#connectTo(id);
-    this.#relayed.set(id, opening);
+    const opening = this.#relayed.getOrInsertComputed(id, () => this.#connectTo(id));
     let connection: MemberConnection | undefined;
     try {
       connection = await opening;

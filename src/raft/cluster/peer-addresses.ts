@@ -230,8 +230,7 @@ export class Members {
     const { id: self, address: here } = this.#self;
     const peers = new Map<string, string[]>();
     const add = (name: string, address: string | undefined): void => {
-      const addresses = peers.get(name) ?? [];
-      peers.set(name, addresses);
+      const addresses = peers.getOrInsert(name, []);
       // This member may have taken over the address of another one, or of its own old disk.
       if (address !== undefined && address !== here && !addresses.includes(address))
         addresses.push(address);

@@ -5,17 +5,8 @@
  * works on single bytes, because creating a `DataView` for each buffer is much slower.
  */
 
-import { crc32 } from "node:zlib";
 import { RaftError } from "../errors.ts";
 import { textIn } from "./text.ts";
-
-/**
- * Continues a CRC-32 with more data. Skips empty data, because `crc32` of Node 20 and 22 wrongly returns 0 for some empty arrays, such as
- * an empty result of a `TextEncoder`.
- */
-export function continueCrc(crc: number, data: Uint8Array | string): number {
-  return data.length === 0 ? crc : crc32(data, crc);
-}
 
 export function writeUint16(bytes: Uint8Array, at: number, value: number): void {
   bytes[at] = value >>> 8;

@@ -193,12 +193,9 @@ const configurationBytes = new WeakMap<Configuration, Uint8Array>();
 function payloadOf(entry: Entry): Uint8Array {
   if (entry.kind === "command") return entry.payload;
   if (entry.kind === "no-op") return NO_PAYLOAD;
-  let bytes = configurationBytes.get(entry.configuration);
-  if (bytes === undefined) {
-    bytes = encode(pack(configurationRule, entry.configuration));
-    configurationBytes.set(entry.configuration, bytes);
-  }
-  return bytes;
+  return configurationBytes.getOrInsertComputed(entry.configuration, (configuration) =>
+    encode(pack(configurationRule, configuration)),
+  );
 }
 
 function decodeEntry(encoded: EncodedBytes): Entry {

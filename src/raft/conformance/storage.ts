@@ -389,7 +389,7 @@ const SNAPSHOT_TESTS: Tests<Run> = {
     await run.again();
     for (const [chunk, bytes] of chunks.entries()) {
       const read = await run.storage.readChunk("s", chunk);
-      // In Node 22 and 24, `deepEqual` runs out of memory while it describes how two large buffers differ.
+      // `deepEqual` can run out of memory while it describes how two large buffers differ.
       assert.ok(read !== undefined && bytes.equals(read), `chunk ${chunk} is missing or differs`);
     }
     assert.equal(await run.storage.readChunk("s", chunks.length), undefined);

@@ -52,6 +52,9 @@ const GRACE_MS = { perKey: 0.004, perObject: 0.0005, unit: 50, max: 10_000 };
 /** Minimum time in milliseconds between two looks at the heap. */
 const HEAP_INTERVAL_MS = 100;
 
+/** The largest default size of the young generation in Node 26. */
+const YOUNG_HEAP_BYTES = 96 * 2 ** 20;
+
 /** Maximum number of values in a small state. A string counts once more for each 64 characters. */
 const SMALL_VALUES = 5000;
 
@@ -272,8 +275,7 @@ export class HeldState {
     if (this.#walked.values <= SMALL_VALUES) return 0;
     const { used_heap_size: used, heap_size_limit: total } = getHeapStatistics();
     // The heap limit includes the young generation, which a long-lived state cannot use.
-    const young = (Number.parseInt(process.versions.node) > 22 ? 192 : 48) * 2 ** 20;
-    const limit = Math.max(total - young, total / 4);
+    const limit = Math.max(total - YOUNG_HEAP_BYTES, total / 4);
     if (used < this.#warnAt * limit) return used;
     this.#warnAt = used / limit + 0.15;
     host.logger.warn(

@@ -412,10 +412,8 @@ export class Machine {
 
   /** Returns a snapshot of the state, or `undefined` if the state has a value that cannot be stored. */
   async #copy(): Promise<Uint8Array[] | undefined> {
-    const chunks: Uint8Array[] = [];
     try {
-      for await (const chunk of this.state.snapshot({})) chunks.push(chunk);
-      return chunks;
+      return await Array.fromAsync(this.state.snapshot({}));
     } catch (error) {
       if (error instanceof Unserializable) return undefined;
       throw error;

@@ -79,8 +79,7 @@ export class Notifier {
 
   /** Returns a `Wait` for `query` to return. The node repeats the query when `subject` is notified, and the query may then wait again. */
   wait(subject: string): Wait {
-    const waits = this.#waits.get(subject) ?? new Set();
-    this.#waits.set(subject, waits);
+    const waits = this.#waits.getOrInsertComputed(subject, () => new Set());
     const wait = new Wait(() => {
       waits.delete(wait);
       if (waits.size === 0) this.#waits.delete(subject);

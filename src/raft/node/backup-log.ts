@@ -6,7 +6,7 @@
  * and leases. So they stay in its first snapshot, and whichever state machine restores that snapshot applies them with their old indexes.
  */
 
-import { continueCrc } from "../codec/bytes.ts";
+import { crc32 } from "node:zlib";
 import { decodeEntries, encodeEntries, EntryHeads } from "../codec/log-entries.ts";
 import { clusterUidOf, type RaftState } from "../core/state.ts";
 import type { Entry, LogIndex } from "../core/types.ts";
@@ -56,7 +56,7 @@ export async function withEntries(
     const bytes = encodeEntries(entries);
     ({ index, time } = entries.at(-1) ?? { index, time });
     logBytes += bytes.length;
-    expected = continueCrc(expected, bytes);
+    expected = crc32(bytes, expected);
   }
   const source = readerOf(captured.chunks);
   async function* joined(): AsyncGenerator<Uint8Array, void> {
@@ -65,7 +65,7 @@ export async function withEntries(
       let checksum = 0;
       for await (const entries of read()) {
         const bytes = encodeEntries(entries);
-        checksum = continueCrc(checksum, bytes);
+        checksum = crc32(bytes, checksum);
         for (let at = 0; at < bytes.length;) yield bytes.subarray(at, (at += MAX_CHUNK_BYTES));
       }
       if (checksum !== expected) throw logChanged();

@@ -162,9 +162,10 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
   type Server = ClientServer<Query, SessionResult<unknown>, unknown>;
   const servers = new WeakMap<object, Server>();
   const serverFor = (host: ClientHost<Query>): Server => {
-    const found = servers.get(host) ?? new ClientServer(host, { ...server, ...serverOf?.(host) });
-    servers.set(host, found);
-    return found;
+    return servers.getOrInsertComputed(
+      host,
+      () => new ClientServer(host, { ...server, ...serverOf?.(host) }),
+    );
   };
   return spreadGroup<StateMachineWithClients<Result, Query, Answer, Command>>("withClients", {
     // `RaftNode.propose` resolves with results of the state machine. Only the client server receives a `SessionResult`.

@@ -55,8 +55,7 @@ export function levelStorage(db: LevelDatabase): Storage {
   const { prefix = "" } = db;
   // Sublevels have no `parent` before level 9, but all have `db`.
   const root = ("prefix" in db && "db" in db ? db.db : db) as RootDatabase;
-  const prefixes = inUse.get(root) ?? new Set();
-  inUse.set(root, prefixes);
+  const prefixes = inUse.getOrInsertComputed(root, () => new Set());
   let guard: FileHandle | undefined;
   let writes = 0;
 

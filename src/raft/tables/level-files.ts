@@ -11,8 +11,8 @@ import { createReadStream, statSync } from "node:fs";
 import { mkdir, open, readdir, readFile, truncate, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { PassThrough } from "node:stream";
+import { crc32 } from "node:zlib";
 import { BlockReader, encodeBlock } from "../codec/blocks.ts";
-import { continueCrc } from "../codec/bytes.ts";
 import { decode, encode } from "../codec/msgpack.ts";
 import { anyText, arrayOf, fields, natural, pack, unpackChecked } from "../codec/rules.ts";
 import type { LogIndex } from "../core/types.ts";
@@ -286,7 +286,7 @@ export class LevelFiles implements StateFiles {
           const next = rest.length > 0 ? { done: false, value: rest } : await chunks.next();
           verify(next.done !== true, "they are incomplete");
           const part = next.value.subarray(0, left);
-          crc = continueCrc(crc, part);
+          crc = crc32(part, crc);
           await file.writeFile(part);
           [rest, left] = [next.value.subarray(part.length), left - part.length];
         }
@@ -309,7 +309,7 @@ export class LevelFiles implements StateFiles {
       else if (name.startsWith("MANIFEST")) await checkManifest(path);
     } catch (error) {
       let stored = 0;
-      for await (const bytes of createReadStream(path)) stored = continueCrc(stored, bytes);
+      for await (const bytes of createReadStream(path)) stored = crc32(bytes, stored);
       verify(stored === crc, `the disk of this member has changed ${path}`);
       throw error;
     }

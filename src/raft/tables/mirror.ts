@@ -126,8 +126,9 @@ export class Mirror {
   }
 
   #changesOf(name: string): HashedRanges<unknown> {
-    const changes = this.#changes.get(name) ?? new HashedRanges(this.#parts.bounds.hashedKeys);
-    this.#changes.set(name, changes);
-    return changes;
+    return this.#changes.getOrInsertComputed(
+      name,
+      () => new HashedRanges(this.#parts.bounds.hashedKeys),
+    );
   }
 }

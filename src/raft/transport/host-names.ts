@@ -29,8 +29,9 @@ const inFlight = new Map<string, Promise<LookupAddress[]>>();
  * answer serves the next call. If the name never had addresses, this waits for the system's resolver, and rejects with its error.
  */
 export function addressesOf(host: string, clock: Clock): Promise<LookupAddress[]> {
-  const fresh = inFlight.get(host) ?? lookUp(host).finally(() => inFlight.delete(host));
-  inFlight.set(host, fresh);
+  const fresh = inFlight.getOrInsertComputed(host, () =>
+    lookUp(host).finally(() => inFlight.delete(host)),
+  );
   const last = known.get(host);
   if (last === undefined) return fresh;
   return new Promise((resolve) => {

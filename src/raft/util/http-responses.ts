@@ -72,7 +72,7 @@ export function limitedServer(clock: Clock, handler: RequestListener): Server {
     timeoutMs: CONNECTION_TIMEOUT_MS,
     hasProgressed: (socket) => asking.has(socket),
   });
-  // On Node 24, an `import` of this module also loads `fetch` and HTTP/2, which take 13 MiB.
+  // An `import` of this module also loads `fetch` and HTTP/2, which take 13 MiB.
   const { createServer } = process.getBuiltinModule("node:http");
   const server = createServer({ maxHeaderSize: MAX_HEADER_BYTES }, (request, response) => {
     asking.add(request.socket);

@@ -158,6 +158,6 @@ export function warnOfJsonBug(logger: Pick<Logger, "warn"> = console): void {
   if (hasWarned || "\n" in second) return;
   hasWarned = true;
   logger.warn(
-    "JSON.parse of this runtime can return wrong field names, so data can come back changed. Install Node 24.24 or a later 24.x, or Node 26.15.1 or later",
+    "JSON.parse of this runtime can return wrong field names, so data can come back changed. Install Node 26.13 or later",
   );
 }

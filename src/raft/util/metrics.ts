@@ -294,9 +294,7 @@ export class Metrics {
   }
 
   #labelsOf(member: string): Labels {
-    const known = this.#labels.get(member) ?? { member };
-    this.#labels.set(member, known);
-    return known;
+    return this.#labels.getOrInsert(member, { member });
   }
 
   get #entries(): readonly (readonly [string, (event: unknown) => void])[] {

@@ -76,8 +76,7 @@ const functions = new Map<string, (...values: readonly unknown[]) => unknown>();
  */
 export function callLibc(declaration: string, ...values: readonly unknown[]): number {
   const koffi = loadKoffi();
-  const call = functions.get(declaration) ?? koffi.load(null).func(declaration);
-  functions.set(declaration, call);
+  const call = functions.getOrInsertComputed(declaration, () => koffi.load(null).func(declaration));
   return call(...values) === 0 ? 0 : koffi.errno();
 }
 

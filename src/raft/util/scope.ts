@@ -131,8 +131,7 @@ export function reasonOf(signal: AbortSignal | Scope): unknown {
 /** Calls `callback` when `signal` aborts or ends. The returned function removes the callback, which must not throw. */
 export function onAbort(signal: AbortSignal | Scope, callback: () => void): () => void {
   if (signal instanceof Scope) return signal.onEnd(callback);
-  const listeners = listenersOf.get(signal) ?? new AbortListeners(signal);
-  listenersOf.set(signal, listeners);
+  const listeners = listenersOf.getOrInsertComputed(signal, () => new AbortListeners(signal));
   listeners.add(callback);
   return () => listeners.remove(callback);
 }

@@ -195,9 +195,8 @@ export class Channels {
 }
 
 function newBatch(): Batch {
-  let settle: Batch["settle"] | undefined;
-  const written = new Promise<void>((resolve) => (settle = resolve));
-  return { lines: [], length: 0, written, settle: settle as Batch["settle"] };
+  const { promise: written, resolve: settle } = Promise.withResolvers<void>();
+  return { lines: [], length: 0, written, settle };
 }
 
 /** Encodes a message as JSON text, which is always a single line. */

@@ -37,9 +37,7 @@ const loops = new WeakMap<Clock, EventLoop>();
 
 /** Returns the loop that all clients with this clock share. */
 export function loopOf(clock: Clock): EventLoop {
-  const loop = loops.get(clock) ?? new EventLoop(clock);
-  loops.set(clock, loop);
-  return loop;
+  return loops.getOrInsertComputed(clock, () => new EventLoop(clock));
 }
 
 class EventLoop {

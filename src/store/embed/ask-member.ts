@@ -30,9 +30,9 @@ export type Ask = (path: string) => Promise<Answer>;
 export function askingOnce(supervisor: Supervised): Ask {
   const open = new Map<string, Promise<Answer>>();
   return (path) => {
-    const answer = open.get(path) ?? askMember(supervisor, path).finally(() => open.delete(path));
-    open.set(path, answer);
-    return answer;
+    return open.getOrInsertComputed(path, () =>
+      askMember(supervisor, path).finally(() => open.delete(path)),
+    );
   };
 }
 

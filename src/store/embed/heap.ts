@@ -20,7 +20,7 @@ const MIB = 2 ** 20;
  */
 const DEFAULT_BYTES = 1000 * MIB;
 
-/** Size of the young generation in MiB, which is half of V8's default. */
+/** Size of the young generation in MiB, which is a quarter of V8's default. */
 const YOUNG_MIB = 24;
 
 /** Minimum time between two warnings in milliseconds. */

@@ -135,16 +135,14 @@ function entryOfThread(): string {
 
 /**
  * Returns the URL of the tsx API if the thread must register tsx. This is the case if the process runs under tsx, whose hooks do not apply
- * to threads (privatenumber/tsx #354). It is also the case if tsx is installed and Node cannot run one of the `files` by itself.
+ * to threads (privatenumber/tsx #354).
  */
 function tsxFor(files: readonly string[]): string | undefined {
   const flags = flagsOfProcess().preloads;
   const loader = flags.find((flag) => /(?:^|[=/])tsx(?:$|\/(?:esm|dist\/loader\.mjs)$)/.test(flag));
-  const stripsTypes = Boolean(Reflect.get(process.features, "typescript"));
-  const isNeeded = !stripsTypes && files.some((url) => /\.[cm]?ts$/.test(url));
-  if (loader === undefined && !isNeeded) return undefined;
+  if (loader === undefined) return undefined;
   // The command `tsx` names its loader by a URL, because it need not be a dependency of the service.
-  for (const base of [...(loader?.match(/file:.*/) ?? []), ...files]) {
+  for (const base of [...(loader.match(/file:.*/) ?? []), ...files]) {
     try {
       const manifest = pathToFileURL(createRequire(base).resolve("tsx/package.json"));
       return new URL("dist/esm/api/index.mjs", manifest).href;

@@ -124,7 +124,7 @@ export async function serveHttp(client: Client, options: HttpServerOptions): Pro
 }
 
 function serverWith(tls: HttpServerOptions["tls"]): Server | TlsServer {
-  // On Node 24, an `import` of these modules would cost each user of `quorate/integrations` 13 MiB.
+  // An `import` of these modules would cost each user of `quorate/integrations` 13 MiB.
   return tls === undefined
     ? process.getBuiltinModule("node:http").createServer(TIMEOUTS)
     : process.getBuiltinModule("node:https").createServer({ ...TIMEOUTS, ...checked(tls) });

@@ -126,8 +126,9 @@ function sharedAtLeader(read: MetricsReader): MetricsReader {
   const byMember = new WeakMap<StoreMember, () => Promise<string>>();
   return async (member) => {
     if (member.status().role !== "leader") return "";
-    const shared = byMember.get(member) ?? sharedWork(systemClock, () => read(member));
-    byMember.set(member, shared);
+    const shared = byMember.getOrInsertComputed(member, () =>
+      sharedWork(systemClock, () => read(member)),
+    );
     return shared();
   };
 }

@@ -37,7 +37,7 @@ export const cronRule: Rule = (name, value) => {
 export const timeZoneRule: Rule = must('a time zone such as "Europe/Berlin"', isTimeZone);
 
 function isTimeZone(value: unknown): boolean {
-  // Only newer versions of Node accept offsets such as "+02:00".
+  // `Intl` also accepts offsets such as "+02:00".
   if (typeof value !== "string" || !/^[a-z]/i.test(value)) return false;
   try {
     zoneOf(value);
@@ -211,9 +211,7 @@ const zones = new Map<string, TimeZone>();
 /** Returns the time zone with this name. Throws a `RangeError` if this version of Node does not know the time zone. */
 function zoneOf(name: string): TimeZone {
   const key = name.toLowerCase();
-  const zone = zones.get(key) ?? new TimeZone(name);
-  zones.set(key, zone);
-  return zone;
+  return zones.getOrInsertComputed(key, () => new TimeZone(name));
 }
 
 function wholeMinutes(moment: number): number {

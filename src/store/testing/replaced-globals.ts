@@ -13,7 +13,7 @@ import { thrown } from "../member/modules/outcomes.ts";
 /** The second run of a query is 400 days, an hour, a minute and a second later, so that each part of the date differs. */
 const LATER_MS = 400 * 86_400_000 + 3_661_001;
 
-/** The parts of `Temporal` that we use. Node has it from version 26 on. */
+/** The parts of `Temporal` that we use. Some builds of Node lack it. */
 interface TemporalApi {
   readonly Now: { timeZoneId(): string };
   readonly Instant: {

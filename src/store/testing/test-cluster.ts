@@ -370,10 +370,9 @@ function commandRunner(now: () => number): RunCommands {
   };
 }
 
-/** Returns the processor time of this thread or, in versions of Node that cannot measure it, of the process. */
+/** Returns the processor time of this thread. */
 function cpuMs(): number {
-  const own = process as { threadCpuUsage?: () => NodeJS.CpuUsage };
-  const { user, system } = own.threadCpuUsage?.() ?? process.cpuUsage();
+  const { user, system } = process.threadCpuUsage();
   return (user + system) / 1000;
 }
 

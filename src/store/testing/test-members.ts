@@ -219,8 +219,7 @@ class Agenda {
   /** The tables for the store. A table can be opened more than once. */
   readonly tables: Tables = {
     table: <Value>(name: string, codec: ValueCodec<Value>) => {
-      const table = this.#opened.get(name) ?? this.#memory.table(name, codec);
-      this.#opened.set(name, table);
+      const table = this.#opened.getOrInsertComputed(name, () => this.#memory.table(name, codec));
       return table as StateTable<Value>;
     },
     snapshot: () => this.#memory.snapshot(),

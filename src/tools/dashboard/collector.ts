@@ -43,8 +43,7 @@ export class Collector {
   #isClosed = false;
   #askedAt = -Infinity;
   #state: DashboardState | undefined;
-  #onFirstState: () => void = () => undefined;
-  readonly #firstState = new Promise<void>((resolve) => (this.#onFirstState = resolve));
+  readonly #firstState = Promise.withResolvers<void>();
 
   /** Starts to ask the members, with the endpoints and the credentials of the client. `demo` is only for a cluster on this host. */
   constructor(client: Client, demo?: Demo) {
@@ -64,14 +63,14 @@ export class Collector {
    */
   async state(): Promise<DashboardState | undefined> {
     this.#askedAt = this.#clock.now();
-    await this.#firstState;
+    await this.#firstState.promise;
     return this.#state;
   }
 
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#timer?.cancel();
-    this.#onFirstState();
+    this.#firstState.resolve();
     await Promise.all(this.#probes.map((probe) => probe.close()));
   }
 
@@ -101,7 +100,7 @@ export class Collector {
     const members = viewOf(this.#probes, this.#known, demo?.controls);
     const isComplete = this.#probes.every(({ isNew, relay }) => !isNew || relay !== undefined);
     if (isComplete) this.#timeline.record(now, members);
-    if (isComplete) this.#onFirstState();
+    if (isComplete) this.#firstState.resolve();
     this.#load.record(now, this.#traffic());
     this.#state = {
       now,

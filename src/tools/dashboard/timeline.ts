@@ -39,8 +39,7 @@ export class Timeline {
   }
 
   #recordMember(now: number, { id, state, term }: Member): void {
-    const spans = this.#spans.get(id) ?? [];
-    this.#spans.set(id, spans);
+    const spans = this.#spans.getOrInsert(id, []);
     const last = spans.at(-1);
     if (last?.state !== state || last.term !== term) {
       if (last !== undefined) last.to = now;

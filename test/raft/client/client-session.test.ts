@@ -3,8 +3,8 @@ import { expect, test } from "vitest";
 import { ClientSession } from "../../../src/raft/client/session.ts";
 import { DEFAULT_RESULTS_PER_SESSION } from "../../../src/raft/codec/sessions.ts";
 
-test("the lowest outstanding number is the lowest unfinished one, or the next one if all are finished", () => {
-  fc.assert(
+test("the lowest outstanding number is the lowest unfinished one, or the next one if all are finished", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.option(fc.nat(10)), { maxLength: 60 }), (actions) => {
       const session = new ClientSession(1, 7n);
       const outstanding: number[] = [];

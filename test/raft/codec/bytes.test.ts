@@ -63,8 +63,8 @@ const field = fc.oneof(
   ),
 );
 
-test("a reader returns the fields of a writer, whatever the writer's capacity", () => {
-  fc.assert(
+test("a reader returns the fields of a writer, whatever the writer's capacity", async () => {
+  await fc.assert(
     fc.property(fc.array(field), fc.nat(200), (fields, capacity) => {
       const writer = new ByteWriter(capacity);
       for (const { write } of fields) write(writer);

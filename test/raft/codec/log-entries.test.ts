@@ -51,16 +51,16 @@ function plain(list: readonly Entry[]): unknown[] {
   );
 }
 
-test("decodeEntries restores the entries that encodeEntries has encoded", () => {
-  fc.assert(
+test("decodeEntries restores the entries that encodeEntries has encoded", async () => {
+  await fc.assert(
     fc.property(entries, (list) => {
       expect(plain(decodeEntries(encodeEntries(list)))).toEqual(plain(list));
     }),
   );
 });
 
-test("decoded entries are encoded again without copying their bytes", () => {
-  fc.assert(
+test("decoded entries are encoded again without copying their bytes", async () => {
+  await fc.assert(
     fc.property(entries, (list) => {
       const bytes = encodeEntries(list);
       const again = encodeEntries(decodeEntries(bytes));
@@ -70,8 +70,8 @@ test("decoded entries are encoded again without copying their bytes", () => {
   );
 });
 
-test("parts and combinations of encoded batches are encoded correctly", () => {
-  fc.assert(
+test("parts and combinations of encoded batches are encoded correctly", async () => {
+  await fc.assert(
     fc.property(entries, entries, fc.nat(8), (first, second, cut) => {
       encodeEntries(first);
       const mixed = [...first.slice(cut), ...second];
@@ -80,8 +80,8 @@ test("parts and combinations of encoded batches are encoded correctly", () => {
   );
 });
 
-test("decodeEntries rejects bytes that end within an entry", () => {
-  fc.assert(
+test("decodeEntries rejects bytes that end within an entry", async () => {
+  await fc.assert(
     fc.property(fc.array(entry, { minLength: 1, maxLength: 3 }), (list) => {
       const bytes = encodeEntries(list);
       const ends = new Set([0]);
@@ -108,8 +108,8 @@ test.each([
   expect(refused(bytes)).toBe(true);
 });
 
-test("rule 71: encoded entries with any flipped bit are rejected @slow", () => {
-  fc.assert(
+test("rule 71: encoded entries with any flipped bit are rejected @slow", async () => {
+  await fc.assert(
     fc.property(fc.array(entry, { minLength: 1, maxLength: 2 }), fc.nat(), (list, at) => {
       const bytes = Buffer.from(encodeEntries(list));
       const bit = at % (bytes.length * 8);

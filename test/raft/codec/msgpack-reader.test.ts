@@ -38,14 +38,14 @@ function nested(depth: number): unknown {
   return depth === 0 ? 1 : [nested(depth - 1)];
 }
 
-test("store rule 110: the reader returns each value that msgpackr has encoded", () => {
+test("store rule 110: the reader returns each value that msgpackr has encoded", async () => {
   const property = fc.property(value, (given) => {
     expect(comparable(readValue(encode(given)))).toEqual(comparable(given));
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
-test("store rule 110: the reader either refuses changed bytes, or returns the same as msgpackr @slow", () => {
+test("store rule 110: the reader either refuses changed bytes, or returns the same as msgpackr @slow", async () => {
   const code = fc.oneof(fc.nat(255), fc.integer({ min: 0xc0, max: 0xdf }));
   const edit = fc.tuple(fc.nat(), fc.nat(2), fc.array(code, { maxLength: 9 }));
   const property = fc.property(value, edit, (given, [at, removed, added]) => {
@@ -60,7 +60,7 @@ test("store rule 110: the reader either refuses changed bytes, or returns the sa
     expect(comparable(read)).toEqual(comparable(decode(bytes)));
     return true;
   });
-  fc.assert(property, { numRuns: 2000 });
+  await fc.assert(property, { numRuns: 2000 });
 });
 
 const halves = (count: number) => [Array(count - 2 - 500).fill(0), Array(500).fill(0)];
@@ -74,7 +74,7 @@ test("store rule 110: the limits are exact", () => {
   expect(reading(halves(MAX_VALUES + 1))).toThrow("more than 100000 values");
 });
 
-test("the reader of queries and results returns the same as msgpackr for all that it encodes", () => {
+test("the reader of queries and results returns the same as msgpackr for all that it encodes", async () => {
   const odd = fc.constantFrom(
     "\ud83d",
     "\uFFFD",
@@ -94,7 +94,7 @@ test("the reader of queries and results returns the same as msgpackr for all tha
   const property = fc.property(fc.oneof(any, value, odd, map, date), (given) => {
     expect(readData(encode([given]))).toEqual(decode(encode([given])));
   });
-  fc.assert(property, { numRuns: 300 });
+  await fc.assert(property, { numRuns: 300 });
 });
 
 test("the reader tells apart names that begin alike, also if it has seen one of them before", () => {

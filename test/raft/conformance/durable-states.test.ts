@@ -14,11 +14,13 @@ import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { levelTables } from "../../../src/raft/tables/level.ts";
 import { durableStateConformance } from "../../../src/raft/conformance/state-machine.ts";
 import type { DurableStateFixture } from "../../../src/raft/conformance/state-machine.ts";
-import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";
+import { command, range, samplesOf, withoutLifetimes } from "../../store/support/histories.ts";
 import { DurableJournal, type StateDisk } from "../../support/durable-journal.ts";
 import { failedCases } from "./support.ts";
 import { TestDisk } from "../tables/support.ts";
 import { quickConformance } from "../../support/conformance.ts";
+
+const [commandsOf, rangesOf] = [await samplesOf(command, 60), await samplesOf(range, 10)];
 
 const KEY = 7n;
 
@@ -26,7 +28,7 @@ const KEY = 7n;
 const kvHistory = {
   commands: (seed: number) => [
     encodeSessionCommand({ type: "open", sessionKey: KEY }),
-    ...sample(command, seed, 60).map((what, at) => {
+    ...commandsOf(seed).map((what, at) => {
       const payload = encodeCommand(what);
       if (at % 5 === 0) return encodeSessionCommand({ type: "plain", payload });
       const session = { sessionId: 1, sessionKey: KEY };
@@ -36,7 +38,7 @@ const kvHistory = {
   ],
   queries: (seed: number) => [
     { type: "range", start: undefined, end: undefined, limit: 1000, reverse: false } as const,
-    ...sample(range, seed, 10),
+    ...rangesOf(seed),
   ],
 };
 

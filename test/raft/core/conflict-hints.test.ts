@@ -105,8 +105,8 @@ function expectAgreement(a: Server, b: Server): void {
   }
 }
 
-test("rule 32: the logs of a leader and a follower match after at most one more refusal than there are terms", () => {
-  fc.assert(
+test("rule 32: the logs of a leader and a follower match after at most one more refusal than there are terms", async () => {
+  await fc.assert(
     fc.property(meetings, (meeting) => {
       const { a, b } = servers(meeting);
       const refusals = converse(a, b, (messages) => messages);
@@ -118,10 +118,10 @@ test("rule 32: the logs of a leader and a follower match after at most one more 
   );
 });
 
-test("rule 32: the logs of a leader and a follower match although messages are lost, duplicated and reordered", () => {
+test("rule 32: the logs of a leader and a follower match although messages are lost, duplicated and reordered", async () => {
   expect.hasAssertions();
-  fc.assert(
-    fc.property(meetings, fc.infiniteStream(fc.nat(100)), (meeting, choices) => {
+  await fc.assert(
+    fc.property(meetings, fc.iterator(fc.nat(100)), (meeting, choices) => {
       const { a, b } = servers(meeting);
       const choose = (): number => choices.next().value ?? 0;
       let budget = 60;

@@ -158,7 +158,7 @@ function compare(naive: NaiveLog, log: Log): void {
   expect(log.runs.every(({ term }, at) => term > (log.runs[at - 1]?.term ?? 0))).toBe(true);
 }
 
-test("the log equals the model after any sequence of appends, truncations, compactions, resets and shrinks @slow", () => {
+test("the log equals the model after any sequence of appends, truncations, compactions, resets and shrinks @slow", async () => {
   expect.hasAssertions();
   const place = fc.nat(30);
   const commands = [
@@ -169,7 +169,7 @@ test("the log equals the model after any sequence of appends, truncations, compa
     place.map((at) => new At("reset", at, reset)),
     place.map((at) => new At("shrink", at, shrink)),
   ];
-  fc.assert(
+  await fc.assert(
     fc.property(fc.commands(commands, { maxCommands: 30, size: "max" }), (list) => {
       fc.modelRun(() => {
         const naive = new NaiveLog();
@@ -180,8 +180,8 @@ test("the log equals the model after any sequence of appends, truncations, compa
   );
 });
 
-test("rule 35: tailEntries returns as many entries as fit, but at least one and none after `to`", () => {
-  fc.assert(
+test("rule 35: tailEntries returns as many entries as fit, but at least one and none after `to`", async () => {
+  await fc.assert(
     fc.property(
       fc.integer({ min: 1, max: 9 }),
       fc.nat(9),
@@ -252,9 +252,9 @@ test("the log throws on a gap, on a decreasing term or time, and on a truncation
   expect(() => compactTo(log, 2)).toThrow("the log is compacted up to");
 });
 
-test("rule 8: isUpToDate compares the last terms first and then the last indexes", () => {
+test("rule 8: isUpToDate compares the last terms first and then the last indexes", async () => {
   const id = fc.record({ term: fc.nat(4), index: fc.nat(4) });
-  fc.assert(
+  await fc.assert(
     fc.property(id, id, (a, b) => {
       expect(isUpToDate(a, b)).toBe(100 * a.term + a.index >= 100 * b.term + b.index);
     }),

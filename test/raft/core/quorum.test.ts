@@ -42,8 +42,8 @@ test("rule 36: hasQuorum is true for exactly the majorities of 0 to 7 voters", (
   }
 });
 
-test("rules 36 and 39: a quorum of a joint configuration is a majority of each set of voters", () => {
-  fc.assert(
+test("rules 36 and 39: a quorum of a joint configuration is a majority of each set of voters", async () => {
+  await fc.assert(
     fc.property(configurations, ids, (config, who) => {
       const holds = (id: string): boolean => who.includes(id);
       expect(hasQuorum(config, holds)).toBe(bruteHasQuorum(config, holds));
@@ -52,8 +52,8 @@ test("rules 36 and 39: a quorum of a joint configuration is a majority of each s
   );
 });
 
-test("rule 36: quorumValue returns the highest value that a quorum has reached", () => {
-  fc.assert(
+test("rule 36: quorumValue returns the highest value that a quorum has reached", async () => {
+  await fc.assert(
     fc.property(configurations, values, (config, list) => {
       const valueOf = (id: string): number => list[IDS.indexOf(id)] ?? 0;
       expect(quorumValue(config, valueOf)).toBe(bruteQuorumValue(config, valueOf));

@@ -38,7 +38,7 @@ function member<State extends object>(initial: State, change: (state: State) => 
   });
 }
 
-test("every fit value comes back unchanged, also with fields that look like tags", () => {
+test("every fit value comes back unchanged, also with fields that look like tags", async () => {
   const key = fc.constantFrom(
     "a",
     "$Map",
@@ -61,7 +61,7 @@ test("every fit value comes back unchanged, also with fields that look like tags
     maxDepth: 3,
   });
   const sparse = Object.assign([], { 3: 1, name: "a" });
-  fc.assert(
+  await fc.assert(
     fc.property(values, (value) => {
       expect(fromText(toText("value", value), "trusted")).toStrictEqual(value);
     }),

@@ -56,7 +56,7 @@ test("every fit value survives a text, a copy and a snapshot @slow", async () =>
     Object.assign([], { 3: 1, length: 9 }),
     Object.assign(rows(300), { name: "a" }),
   ];
-  const property = fc.asyncProperty(fc.anything({ key, maxDepth: 3, ...kinds }), async (value) => {
+  const property = fc.property(fc.anything({ key, maxDepth: 3, ...kinds }), async (value) => {
     const copies = [
       fromText(toText("value", value), "trusted"),
       copyOf("value", value),
@@ -70,7 +70,7 @@ test("every fit value survives a text, a copy and a snapshot @slow", async () =>
   await fc.assert(property, { numRuns: 200, examples: [[odd]] });
 });
 
-test("any JSON is a fit command or a SyntaxError", () => {
+test("any JSON is a fit command or a SyntaxError", async () => {
   const property = fc.property(fc.object({ key, maxDepth: 3 }), (json) => {
     try {
       toText("command", fromText(JSON.stringify(json), "new"));
@@ -79,7 +79,7 @@ test("any JSON is a fit command or a SyntaxError", () => {
       return error instanceof SyntaxError;
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
   expect(() => fromText("[".repeat(600) + "]".repeat(600), "new")).toThrow(SyntaxError);
 });
 

@@ -200,5 +200,5 @@ async function runSteps(
 }
 
 test("completion handlers and state machines can propose, read, wait and stop: each call gets one correct outcome @slow", async () => {
-  await fc.assert(fc.asyncProperty(conditions, steps, runSteps), { numRuns: 300 });
+  await fc.assert(fc.property(conditions, steps, runSteps), { numRuns: 300 });
 });

@@ -80,13 +80,13 @@ interface Queued {
   readonly ticket: number | RaftError;
 }
 
-test("a turn takes commands in call order without withdrawn ones, which free their space at once", () => {
+test("a turn takes commands in call order without withdrawn ones, which free their space at once", async () => {
   const step = fc.record({
     action: fc.constantFrom("add", "add", "add", "withdraw", "withdraw", "take"),
     pick: fc.nat(),
     size: fc.nat(3),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(step, { maxLength: 200 }), (steps) => {
       const proposals = proposalsWith({ maxProposals: 12, maxProposalBytes: 15 });
       const refused: number[] = [];

@@ -58,9 +58,9 @@ const sent: fc.Arbitrary<Sent> = fc.oneof(
   fc.constant<Sent>({ body: { type: "status" }, request: (id) => ({ type: "status", id }) }),
 );
 
-test("requests are decoded to the same values in the same order, even from several frames", () => {
+test("requests are decoded to the same values in the same order, even from several frames", async () => {
   const first = fc.integer({ min: 0, max: 2 ** 40 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(sent, { maxLength: 40 }), first, (asked, firstId) => {
       const requests = asked.map(({ request }, n) => request(firstId + n));
       const frames = encodeRequests(asked, firstId);
@@ -85,9 +85,9 @@ test("requests are sent in frames of at most 1024 items and 128 KiB, and larger 
   expect(frames.flatMap(decodeRequests).map((each) => each.id)).toEqual([...large.keys()]);
 });
 
-test("a truncated frame of requests throws RAFT_BAD_FRAME, and an altered one throws it or is decoded", () => {
+test("a truncated frame of requests throws RAFT_BAD_FRAME, and an altered one throws it or is decoded", async () => {
   const damage = fc.record({ cut: fc.nat(60), at: fc.nat(300), byte: fc.nat(255) });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(sent, { minLength: 1, maxLength: 5 }), damage, (asked, how) => {
       const [frame] = encodeRequests(asked, 0);
       if (frame === undefined) throw new TypeError("no frame");
@@ -98,7 +98,7 @@ test("a truncated frame of requests throws RAFT_BAD_FRAME, and an altered one th
     }),
     { numRuns: 500 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 50 }), (bytes) => {
       expectRefusal(() => decodeRequests(bytes));
     }),

@@ -83,8 +83,8 @@ const STATUS: RemoteStatus = {
   space: "full",
 };
 
-test("responses are decoded to the same values in the same order, even from several frames", () => {
-  fc.assert(
+test("responses are decoded to the same values in the same order, even from several frames", async () => {
+  await fc.assert(
     fc.property(fc.array(response, { maxLength: 40 }), (responses) => {
       const decoded = [...encodeResponses(responses)].flatMap(decodeResponses);
       expect(decoded).toEqual(responses);
@@ -115,8 +115,8 @@ test("responses are sent in frames of at most 1024 items and 128 KiB, and larger
   expect(frames.flatMap(decodeResponses)).toMatchObject(large.map((each) => ({ id: each.id })));
 });
 
-test("decoding random bytes as responses throws RAFT_BAD_FRAME", () => {
-  fc.assert(
+test("decoding random bytes as responses throws RAFT_BAD_FRAME", async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 50 }), (bytes) => {
       expect(() => decodeResponses(bytes)).toThrow(
         expect.objectContaining({ code: "RAFT_BAD_FRAME" }),

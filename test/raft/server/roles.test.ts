@@ -285,7 +285,7 @@ describe("a command in another encoding", () => {
     expect(await world.command(shop, Uint8Array.from(bytes))).toBe("RAFT_FORBIDDEN");
   });
 
-  test("store rule 94: needs a privilege if members decode it to a command that needs one", () => {
+  test("store rule 94: needs a privilege if members decode it to a command that needs one", async () => {
     const change = fc.tuple(fc.nat(12), fc.nat(2), fc.uint8Array({ maxLength: 3 }));
     const changed = fc.tuple(fc.constantFrom(...examples), change).map(([command, edit]) => {
       const [at, removed, added] = edit;
@@ -297,7 +297,7 @@ describe("a command in another encoding", () => {
         true,
       );
     });
-    fc.assert(property, { numRuns: 3000 });
+    await fc.assert(property, { numRuns: 3000 });
   });
 });
 

@@ -9,9 +9,11 @@ import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/
 import { encodeCommand, type StoreResult } from "../../../src/store/protocol/commands.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import { command, range, sample, withoutLifetimes } from "../../store/support/histories.ts";
+import { command, range, samplesOf, withoutLifetimes } from "../../store/support/histories.ts";
 import { quickConformance } from "../../support/conformance.ts";
 import type { Extension } from "../../../src/raft/interfaces/extension.ts";
+
+const [commandsOf, rangesOf] = [await samplesOf(command, 80), await samplesOf(range, 10)];
 
 /** The key of all sessions, unless a test uses another one. */
 const KEY = 2n ** 64n - 5n;
@@ -166,11 +168,11 @@ describe("StoreMachine with sessions", () => {
     create: () => withSessions(withoutLifetimes(new StoreMachine()), options),
     commands: (seed) => [
       encodeSessionCommand({ type: "open", sessionKey: KEY }),
-      ...sample(command, seed, 80).map((what, n) => mixed(encodeCommand(what), n)),
+      ...commandsOf(seed).map((what, n) => mixed(encodeCommand(what), n)),
     ],
     queries: (seed) => [
       { type: "range", start: undefined, end: undefined, limit: 1000, reverse: false } as const,
-      ...sample(range, seed, 10),
+      ...rangesOf(seed),
     ],
   });
   for (const { name, run } of cases)
@@ -195,7 +197,7 @@ describe("provisional results", () => {
   test("the results do not depend on how the commands are divided into batches", async () => {
     const commands = fc.array(fc.tuple(fc.integer({ min: 1, max: 5 }), fc.boolean()));
     await fc.assert(
-      fc.asyncProperty(commands, async (all) => {
+      fc.property(commands, async (all) => {
         const [single, batched] = [new Log({}, extension), new Log({}, extension)];
         const [id] = await Promise.all([single.open(), batched.open()]);
         const payloads = all.map(([sequence, isLowest]) =>
@@ -224,7 +226,7 @@ describe("copies of a command", () => {
       restartEvery: fc.integer({ min: 1, max: 4 }),
     });
     await fc.assert(
-      fc.asyncProperty(history, async ({ copies, window, batch, restartEvery }) => {
+      fc.property(history, async ({ copies, window, batch, restartEvery }) => {
         const log = new Log();
         const session = await log.open();
         const placed = copies
@@ -526,7 +528,7 @@ describe("errors", () => {
       }),
     );
     await fc.assert(
-      fc.asyncProperty(fc.array(commands), async (payloads) => {
+      fc.property(fc.array(commands), async (payloads) => {
         const [left, right] = [new Log(), new Log()];
         for (const log of [left, right]) await log.open();
         expect(await left.applyAll(payloads)).toEqual(await right.applyAll(payloads));

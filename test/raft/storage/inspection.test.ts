@@ -44,7 +44,7 @@ function textOf(entry: Entry): string {
 }
 
 test("an inspection of an intact log finds the state that a start finds, and no damage @slow", async () => {
-  const property = fc.asyncProperty(worlds, calmSteps, async (options, sequence) => {
+  const property = fc.property(worlds, calmSteps, async (options, sequence) => {
     const world = new LogWorld(options);
     await world.open();
     for (const step of sequence) await perform(world, step);
@@ -67,7 +67,7 @@ test("an inspection of an intact log finds the state that a start finds, and no 
 
 test("an inspection finds each flipped bit that prevents a start or damages the snapshot @slow", async () => {
   let found = 0;
-  const property = fc.asyncProperty(worlds, calmSteps, async (options, sequence) => {
+  const property = fc.property(worlds, calmSteps, async (options, sequence) => {
     const world = new LogWorld(options);
     await world.open();
     for (const step of sequence) await perform(world, step);

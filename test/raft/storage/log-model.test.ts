@@ -11,7 +11,7 @@ import { seededRandom } from "../../support/random.ts";
 import { LogWorld, perform, steps, worlds, type Step, type Trouble } from "./log-world.ts";
 
 test("rules 4, 40, 53 and 55: a log storage has the state of a simple model after any writes, faults and restarts @slow", async () => {
-  const property = fc.asyncProperty(worlds, steps, async (options, sequence) => {
+  const property = fc.property(worlds, steps, async (options, sequence) => {
     const world = new LogWorld(options);
     await world.open();
     for (const step of sequence) await perform(world, step);
@@ -62,7 +62,7 @@ const calmSteps = steps.map((sequence) =>
 test("any flipped bit in a closed log is detected or changes nothing @slow", async () => {
   const FLIPS = 25;
   const results = { rejected: 0, unchanged: 0 };
-  const property = fc.asyncProperty(worlds, calmSteps, async (options, sequence) => {
+  const property = fc.property(worlds, calmSteps, async (options, sequence) => {
     const world = new LogWorld(options);
     await world.open();
     for (const step of sequence) await perform(world, step);
@@ -219,7 +219,7 @@ test("a record of which only some sectors are on the disk is removed, whichever 
 
 test("a read that continues while segments are removed and reused returns the entries that were written @slow", async () => {
   let held = 0;
-  const property = fc.asyncProperty(worlds, calmSteps, async (options, sequence) => {
+  const property = fc.property(worlds, calmSteps, async (options, sequence) => {
     const world = new LogWorld(options);
     await world.open();
     const random = seededRandom(options.seed);

@@ -22,8 +22,8 @@ function expectedIn(model: ReadonlyMap<string, number>, range: KeyRange): Entrie
   return reverse ? entries.toReversed() : entries;
 }
 
-test("a range contains the entries of its first moment in order, whatever is written during the iteration", () => {
-  fc.assert(
+test("a range contains the entries of its first moment in order, whatever is written during the iteration", async () => {
+  await fc.assert(
     fc.property(fc.array(fc.tuple(keys, keys, ranges), { maxLength: 6 }), (rounds) => {
       const map = new HashedRanges<number>(256);
       const model = new Map<string, number>();
@@ -51,8 +51,8 @@ test("a range contains the entries of its first moment in order, whatever is wri
   );
 });
 
-test("the successor of a map is empty and works like a new one", () => {
-  fc.assert(
+test("the successor of a map is empty and works like a new one", async () => {
+  await fc.assert(
     fc.property(keys, keys, ranges, (former, written, asked) => {
       const first = new HashedRanges<number>(256);
       for (const each of former) first.set(each, 0);

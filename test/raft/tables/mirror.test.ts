@@ -51,7 +51,7 @@ const step = fc.oneof(
 test("a mirror shows the state at its last complete update, or says that it is outdated @slow", async () => {
   let answered = 0;
   const steps = fc.array(step, { minLength: 30, maxLength: 30 });
-  const property = fc.asyncProperty(steps, fc.constantFrom(1, 1000), async (all, maxBytes) => {
+  const property = fc.property(steps, fc.constantFrom(1, 1000), async (all, maxBytes) => {
     const { table, durable, feed, mirror, read, board } = await setUp(maxBytes);
     const model = new Map<string, number>();
     let [shown, flushing] = [new Map(model), Promise.resolve()];

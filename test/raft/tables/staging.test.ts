@@ -119,7 +119,7 @@ async function run(disk: TestDisk, all: readonly Step[], flushed: Model[], onFlu
 
 test("store rule 115: tables show their staged changes to all reads, also while a flush moves them @slow", async () => {
   await fc.assert(
-    fc.asyncProperty(steps, async (all) => {
+    fc.property(steps, async (all) => {
       await expect(run(new TestDisk(), all, [new Map()])).resolves.toBeUndefined();
     }),
     { numRuns: 150 },
@@ -141,7 +141,7 @@ function crashAt(disk: TestDisk, nth: number, kept: number, act: () => Promise<u
 
 test("store rule 115: after a crash at any batch, the tables have the whole state of one flush, also if they crash again while they are opened @slow", async () => {
   const kept = fc.constantFrom(0, 0.5, 1);
-  const property = fc.asyncProperty(steps, kept, fc.nat(9), async (all, share, again) => {
+  const property = fc.property(steps, kept, fc.nat(9), async (all, share, again) => {
     for (let [nth, hasCrashed] = [1, true]; hasCrashed; nth += 1) {
       const [disk, flushed] = [new TestDisk(), [new Map()]];
       let confirmed = 0;

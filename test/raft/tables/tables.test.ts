@@ -151,7 +151,7 @@ describe("tables are ordered maps that change together", () => {
   test("tables in memory", async () => {
     const actions = fc.array(action, { maxLength: 60 });
     await fc.assert(
-      fc.asyncProperty(actions, async (steps) => {
+      fc.property(actions, async (steps) => {
         await expect(follow(steps, opened(memoryTables()))).resolves.toBeUndefined();
       }),
       { numRuns: 200 },
@@ -161,7 +161,7 @@ describe("tables are ordered maps that change together", () => {
   test("durable tables on a disk that loses unsynced batches", async () => {
     const actions = fc.array(action, { maxLength: 60 });
     await fc.assert(
-      fc.asyncProperty(actions, fc.infiniteStream(fc.nat(5)), async (steps, kept) => {
+      fc.property(actions, fc.iterator(fc.nat(5)), async (steps, kept) => {
         const disk = new TestDisk();
         const open = async (): Promise<Opened & { readonly index: number }> => {
           const next = opened(durableTables(disk.store(), systemClock));
@@ -180,7 +180,7 @@ describe("tables are ordered maps that change together", () => {
   test("tables in LevelDB", async () => {
     const actions = fc.array(action, { minLength: 40, maxLength: 100 });
     await fc.assert(
-      fc.asyncProperty(actions, async (steps) => {
+      fc.property(actions, async (steps) => {
         const folder = mkdtempSync(join(tmpdir(), "quorate-"));
         let current: Tables | undefined;
         const open = async (): Promise<Opened & { readonly index: number }> => {

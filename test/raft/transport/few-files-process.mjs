@@ -1,6 +1,6 @@
 // Starts a member with small files and prints its address. Run by few-files.test.ts in a process that may open few files:
 //   node few-files-process.mjs <folder>
-// Uses the bundles, as a service does. Node 20 opens all modules that it knows of at once, and `dist/src` has too many for that.
+// Uses the bundles, as a service does.
 
 import { fileStorage, RaftNode, TcpTransport } from "../../../dist/bundles/src/raft/index.js";
 import { kvStore } from "../../../dist/bundles/src/store/member/index.js";

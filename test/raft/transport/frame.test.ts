@@ -25,8 +25,8 @@ const bodies = fc.array(
   { maxLength: 6 },
 );
 
-test("frames are parsed correctly from chunks of any size", () => {
-  fc.assert(
+test("frames are parsed correctly from chunks of any size", async () => {
+  await fc.assert(
     fc.property(bodies, fc.array(fc.nat(30_000), { maxLength: 12 }), (lists, cuts) => {
       const sent = lists.filter((parts) => parts.some((part) => part.length > 0));
       const stream = Buffer.concat(sent.map((parts) => bytesOf(frameOf(parts))));

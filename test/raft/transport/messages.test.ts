@@ -185,8 +185,8 @@ function attempt(body: Uint8Array): PeerMessage | string {
   return codeOf(() => decodeMessage(body));
 }
 
-test("decoding an encoded message returns the same message @slow", () => {
-  fc.assert(
+test("decoding an encoded message returns the same message @slow", async () => {
+  await fc.assert(
     fc.property(message, (value) => {
       expect(plain(decodeMessage(bodyOf(value)))).toEqual(plain(value));
     }),
@@ -198,8 +198,8 @@ function sizeOf(entries: readonly Entry[]): number {
   return entries.reduce((sum, entry) => sum + encodedSize(entry), 0);
 }
 
-test("decoding a truncated message throws RAFT_BAD_FRAME @slow", () => {
-  fc.assert(
+test("decoding a truncated message throws RAFT_BAD_FRAME @slow", async () => {
+  await fc.assert(
     fc.property(message, (value) => {
       const body = bodyOf(value);
       for (let length = 0; length < body.length; length += 1) {
@@ -217,8 +217,8 @@ test("decoding a truncated message throws RAFT_BAD_FRAME @slow", () => {
   );
 });
 
-test("decoding a message with additional bytes throws RAFT_BAD_FRAME", () => {
-  fc.assert(
+test("decoding a message with additional bytes throws RAFT_BAD_FRAME", async () => {
+  await fc.assert(
     fc.property(message, fc.uint8Array({ minLength: 1, maxLength: 40 }), (value, rest) => {
       // Here they would be additional snapshot data.
       fc.pre(value.type !== "SnapshotChunk");
@@ -227,8 +227,8 @@ test("decoding a message with additional bytes throws RAFT_BAD_FRAME", () => {
   );
 });
 
-test("a framed message with a flipped bit is never returned by the frame parser @slow", () => {
-  fc.assert(
+test("a framed message with a flipped bit is never returned by the frame parser @slow", async () => {
+  await fc.assert(
     fc.property(message, fc.nat(), (value, seed) => {
       const bytes = Buffer.concat(frameOf(encodeMessage(value)).parts);
       const bit = seed % (bytes.length * 8);
@@ -245,9 +245,9 @@ function isOutcome(outcome: PeerMessage | string): boolean {
   return outcome === "RAFT_BAD_FRAME" || typeof outcome === "object";
 }
 
-test("decoding damaged or random bytes returns a message or throws RAFT_BAD_FRAME @slow", () => {
+test("decoding damaged or random bytes returns a message or throws RAFT_BAD_FRAME @slow", async () => {
   const damaged = fc.tuple(message, fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 4 }));
-  fc.assert(
+  await fc.assert(
     fc.property(damaged, ([value, changes]) => {
       const body = bodyOf(value);
       for (const [at, byte] of changes) body[at % body.length] = byte;
@@ -255,7 +255,7 @@ test("decoding damaged or random bytes returns a message or throws RAFT_BAD_FRAM
     }),
     { numRuns: 1000 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 200 }), (bytes) => {
       expect(attempt(bytes)).toSatisfy(isOutcome);
     }),

@@ -41,7 +41,7 @@ test("a full queue drops new bulk frames, but makes room for an urgent frame by 
   expect(queue.takeBatch()).toEqual([u2, u3]);
 });
 
-test("a queue never exceeds its limits, whatever is added", () => {
+test("a queue never exceeds its limits, whatever is added", async () => {
   const sends = fc.array(
     fc.record({
       bytes: fc.integer({ min: 9, max: 300 }),
@@ -49,7 +49,7 @@ test("a queue never exceeds its limits, whatever is added", () => {
     }),
     { maxLength: 60 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(sends, (list) => {
       const queue = new SendQueue({ maxBytes: 250, maxFrames: 5 });
       for (const { bytes, urgency } of list) {

@@ -38,7 +38,7 @@ function warningsOf(program: string, hasBug: boolean): Promise<string> {
 }
 
 test.each(Object.entries(PROGRAMS))("%s logs once which Node to install", async (_, program) => {
-  expect((await warningsOf(program, true)).match(/JSON.parse .* Install Node 24.24/g)).toHaveLength(
+  expect((await warningsOf(program, true)).match(/JSON.parse .* Install Node 26.13/g)).toHaveLength(
     1,
   );
 });

@@ -8,8 +8,8 @@ const action = fc.oneof(
   fc.record({ type: fc.constant("addFirst" as const), which: fc.nat(9), count: fc.nat(3) }),
 );
 
-test("a linked queue keeps its items in the same order as a Set", () => {
-  fc.assert(
+test("a linked queue keeps its items in the same order as a Set", async () => {
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 100 }), (actions) => {
       const operations = Array.from({ length: 10 }, createOperation);
       const queue = new LinkedQueue<Operation>();

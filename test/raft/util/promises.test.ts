@@ -13,7 +13,7 @@ test("itemsOf gives the answers of a generator and reads the same pages, also if
   const page = fc.option(fc.array(fc.nat(), { maxLength: 3 }), { freq: 8 });
   const call = fc.constantFrom("next", "next", "next", "next", "wait", "tick", "return");
   await fc.assert(
-    fc.asyncProperty(fc.array(page), fc.array(call, { size: "medium" }), async (all, calls) => {
+    fc.property(fc.array(page), fc.array(call, { size: "medium" }), async (all, calls) => {
       const run = async (flatten: (pages: AsyncGenerator<number[]>) => AsyncIterator<number>) => {
         const events: unknown[] = [];
         async function* pages(): AsyncGenerator<number[]> {

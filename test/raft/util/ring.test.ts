@@ -2,10 +2,10 @@ import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { Ring } from "../../../src/raft/util/ring.ts";
 
-test("a ring contains the same values as a Map", () => {
+test("a ring contains the same values as a Map", async () => {
   const step = fc.record({ above: fc.nat(300), forget: fc.nat(40) });
   const start = fc.constantFrom(1, 2 ** 31 - 20, Number.MAX_SAFE_INTEGER - 100_000);
-  fc.assert(
+  await fc.assert(
     fc.property(start, fc.array(step, { maxLength: 100 }), (from, steps) => {
       const ring = new Ring<number>(from);
       const model = new Map<number, number>();
@@ -39,12 +39,12 @@ test("the lowest number of a ring never decreases, and a huge increase takes no 
   expect([...ring.entries()]).toEqual([[Number.MAX_SAFE_INTEGER, "last"]]);
 });
 
-test("deleting the lowest number of a ring moves on to the next one that has a value", () => {
+test("deleting the lowest number of a ring moves on to the next one that has a value", async () => {
   const action = fc.oneof(
     { weight: 3, arbitrary: fc.constant("add" as const) },
     { weight: 2, arbitrary: fc.nat(300) },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(action, { maxLength: 400 }), (actions) => {
       const ring = new Ring<string>(0);
       const model = new Map<number, string>();

@@ -1,4 +1,4 @@
-/** Tests store rule 342, for the clocks that only newer versions of Node have. */
+/** Tests store rule 342, for `Temporal`, which some builds of Node lack, and for `randomUUIDv7`. */
 
 import * as crypto from "node:crypto";
 import { describe, expect, test } from "vitest";

@@ -1,6 +1,7 @@
 /** The tests that run with each version of Keyv. */
 
 import type { Keyv } from "keyv";
+import type { Keyv as Keyv5 } from "keyv-5";
 import { expect, test } from "vitest";
 import type { Client } from "../../../src/index.ts";
 import { keyvStore } from "../../../src/store/adapters/index.ts";
@@ -47,8 +48,6 @@ export function testVersion(version: 5 | 6, Class: typeof Keyv): void {
   });
 }
 
-export async function entriesOf(keyv: Keyv): Promise<unknown[]> {
-  const entries = [];
-  for await (const entry of keyv.iterator?.(undefined) ?? []) entries.push(entry);
-  return entries;
+export function entriesOf(keyv: Keyv | Keyv5): Promise<unknown[]> {
+  return Array.fromAsync((keyv as Keyv).iterator());
 }

@@ -2,7 +2,8 @@
 
 import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
 import { createCache } from "cache-manager";
-import { Keyv } from "keyv";
+import { Keyv as Keyv6 } from "keyv";
+import { Keyv } from "keyv-5";
 import * as vitest from "vitest";
 import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { keyvStore } from "../../../src/store/adapters/index.ts";
@@ -10,15 +11,23 @@ import { testCluster } from "../../../src/store/testing/index.ts";
 import { entriesOf, testVersion } from "./keyv-versions.ts";
 import { Gate, HOUR_MS, ODD_KEYS } from "./support.ts";
 
-describe("the official suite of Keyv", async () => {
-  const db = await testCluster();
-  afterAll(() => db.close());
-  keyvTestSuite(vitest, Keyv, () => keyvStore(db));
-  keyvIteratorTests(vitest, Keyv, () => keyvStore(db));
-});
+describe.each([
+  [5, Keyv as unknown as typeof Keyv6],
+  [6, Keyv6],
+] as const)("Keyv %i", (version, Class) => {
+  testVersion(version, Class);
 
-describe("Keyv 5", () => {
-  testVersion(5, Keyv);
+  // The suite for Keyv 6 is not published.
+  describe("the official suite of Keyv 5", async () => {
+    const db = await testCluster();
+    afterAll(() => db.close());
+    // Keyv 6 has changed this result for all stores.
+    const isChanged = (name: string) => version === 6 && /deleteMany.*nonexistent/.test(name);
+    const register: (name: string, run: () => unknown) => void = test;
+    const it = (name: string, run: () => unknown) => isChanged(name) || register(name, run);
+    for (const tests of [keyvTestSuite, keyvIteratorTests])
+      tests({ ...vitest, it } as never, Class, () => keyvStore(db));
+  });
 });
 
 test("store rule 185: the calls of a store take effect in their order, also after one has failed", async () => {

@@ -6,7 +6,7 @@ import { testCluster } from "../../../src/store/testing/index.ts";
 
 const ODD = {
   "a date": new Date(0),
-  // Node 20 has no `Temporal`. Its values have a tag, and no fields of their own.
+  // Some builds of Node have no `Temporal`. Its values have a tag, and no fields of their own.
   "a Temporal value": Object.create({ [Symbol.toStringTag]: "Temporal.Duration" }) as object,
   "an array": [],
   "a Map": new Map([["ttlMs", 5]]),

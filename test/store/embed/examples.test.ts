@@ -22,7 +22,7 @@ test("the examples in TypeScript compile in strict mode, and have no casts @slow
     .map((name) => join(ROOT, "examples", name));
   const options =
     `--ignoreConfig --noEmit --strict --noUncheckedIndexedAccess --erasableSyntaxOnly --skipLibCheck
-    --allowImportingTsExtensions --target es2023 --module nodenext --types node`.split(/\s+/);
+    --allowImportingTsExtensions --target es2025 --module nodenext --types node`.split(/\s+/);
   const tsc = join(ROOT, "node_modules/typescript/bin/tsc");
 
   const compiled = spawnSync(process.execPath, [tsc, ...options, ...files], { encoding: "utf8" });
@@ -87,7 +87,7 @@ test("the README's commands make one cluster of three instances of the first exa
   const addresses = IDS.map((_, at) => `127.0.0.1:${port + at}`);
   project.edit("main.ts", "embed({", "$& address: process.env.ADDRESS,");
   const [, variables = "", file = "", command = ""] =
-    /^export (.*)\nnpx tsx (\S+).*\nnpx quorate (.*?) +#/m.exec(
+    /^export (.*)\nnode (\S+).*\nnpx quorate (.*?) +#/m.exec(
       textOf("README.md")
         .replaceAll("shop.internal:7000", addresses.join())
         .replace("SECRET=...", `SECRET=${createSecret()}`),

@@ -176,7 +176,7 @@ test.for([1, 2, 3])(
         { weight: 8, arbitrary: json },
         { weight: 1, arbitrary: fc.uint8Array() },
       );
-      const property = fc.asyncProperty(bodies, async (body) => {
+      const property = fc.property(bodies, async (body) => {
         const answer = await send(front, lease, name, body);
         expect(answer.status, JSON.stringify([name, answer.body])).not.toBeOneOf([500, 504]);
         if (answer.status === 400) invalid.push([name, body]);

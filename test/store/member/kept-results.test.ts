@@ -144,7 +144,7 @@ test("the kept results do not depend on batches and restarts, and no copy is exe
     cuts: fc.array(fc.integer({ min: 1, max: 12 }), { minLength: 1, maxLength: 10 }),
   });
   await fc.assert(
-    fc.asyncProperty(history, async ({ steps, cuts }) => {
+    fc.property(history, async ({ steps, cuts }) => {
       const payloads = steps.map((each, at) => {
         if (each === "close")
           return encodeSessionCommand({ type: "close", sessionKey: KEY, sessionId: 3 });

@@ -91,7 +91,7 @@ test("store rule 112: the leader checks a text without parsing it, which could t
   expect(parse.mock.calls.length).toBe(0);
 });
 
-test("store rule 112: the leader accepts a text if and only if clients can parse it @slow", () => {
+test("store rule 112: the leader accepts a text if and only if clients can parse it @slow", async () => {
   const part = fc.constantFrom(
     "",
     "1e999",
@@ -103,7 +103,7 @@ test("store rule 112: the leader accepts a text if and only if clients can parse
     const text = json.slice(0, at) + added + json.slice(at + cut);
     expect([isDataText(json), isDataText(text)]).toEqual([true, dataIn(text) !== text]);
   });
-  fc.assert(property, { numRuns: 1000 });
+  await fc.assert(property, { numRuns: 1000 });
 });
 
 test("store rule 106: a job that is due after the last possible date has a valid date", async () => {

@@ -2,8 +2,11 @@
 
 import { appendFileSync } from "node:fs";
 import { createRequire } from "node:module";
+import * as otel from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { W3CTraceContextPropagator } from "@opentelemetry/core";
 import { HttpInstrumentation } from "@opentelemetry/instrumentation-http";
-import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
+import { TracerProvider } from "@opentelemetry/sdk-trace";
 import { connect, embed, workflow } from "../../../dist/bundles/src/index.js";
 import { instrument } from "../../../dist/bundles/src/store/opentelemetry/index.js";
 import { shop } from "./shop.mjs";
@@ -14,7 +17,11 @@ const onEnd = (span) => {
   const line = { ...span.spanContext(), parent: span.parentSpanContext?.spanId, instance, name };
   appendFileSync(file, `${JSON.stringify(line)}\n`);
 };
-new NodeTracerProvider({ spanProcessors: [{ onStart() {}, onEnd }] }).register();
+otel.trace.setGlobalTracerProvider(
+  new TracerProvider({ spanProcessors: [{ onStart() {}, onEnd }] }),
+);
+otel.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+otel.propagation.setGlobalPropagator(new W3CTraceContextPropagator());
 new HttpInstrumentation().enable();
 // The instrumentation only sees `import` with a loader.
 const http = createRequire(import.meta.url)("node:http");

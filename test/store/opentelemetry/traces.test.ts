@@ -1,8 +1,10 @@
 /** Tests `instrument` with the real SDK of OpenTelemetry (store rules 300, 301, 302 and 303). */
 
 import * as otel from "@opentelemetry/api";
-import { NodeTracerProvider } from "@opentelemetry/sdk-trace-node";
-import type { NodeTracerConfig, ReadableSpan } from "@opentelemetry/sdk-trace-node";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { W3CTraceContextPropagator } from "@opentelemetry/core";
+import { TracerProvider } from "@opentelemetry/sdk-trace";
+import type { TracerProviderOptions, ReadableSpan } from "@opentelemetry/sdk-trace";
 import * as conventions from "@opentelemetry/semantic-conventions/incubating";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineModule, table, workflow, type Client } from "../../../src/index.ts";
@@ -31,7 +33,7 @@ const shop = defineModule("shop", {
 });
 
 /** Registers the SDK, and starts a cluster with a traced client. */
-async function start({ spanProcessors = [], ...config }: NodeTracerConfig = {}) {
+async function start({ spanProcessors = [], ...config }: TracerProviderOptions = {}) {
   const spans: ReadableSpan[] = [];
   const open = new Set<unknown>();
   const recorder = {
@@ -40,7 +42,11 @@ async function start({ spanProcessors = [], ...config }: NodeTracerConfig = {}) 
     forceFlush: idle,
     shutdown: idle,
   };
-  new NodeTracerProvider({ ...config, spanProcessors: [recorder, ...spanProcessors] }).register();
+  otel.trace.setGlobalTracerProvider(
+    new TracerProvider({ ...config, spanProcessors: [recorder, ...spanProcessors] }),
+  );
+  otel.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  otel.propagation.setGlobalPropagator(new W3CTraceContextPropagator());
   onTestFinished(() => {
     for (const api of [otel.trace, otel.context, otel.propagation]) api.disable();
   });

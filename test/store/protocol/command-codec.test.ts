@@ -106,9 +106,9 @@ function plain(value: unknown): unknown {
   );
 }
 
-test("a command is decoded to the same value from a part of a larger array, unless it is cut or extended @slow", () => {
+test("a command is decoded to the same value from a part of a larger array, unless it is cut or extended @slow", async () => {
   const any = fc.oneof(command, fc.constantFrom(...examples.map(([example]) => example)));
-  fc.assert(
+  await fc.assert(
     fc.property(any, fc.nat(20), (given, offset) => {
       const around = new Uint8Array([...new Uint8Array(offset), ...encodeCommand(given), 0]);
       const decoded = (end: number) => decodeCommand(around.subarray(offset, end), FORMAT_VERSION);

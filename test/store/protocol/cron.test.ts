@@ -182,7 +182,7 @@ const valuesFrom = (values: readonly number[]): fc.Arbitrary<Values> =>
 /** Clocks change at these hours. */
 const hours = valuesFrom([0, 1, 2, 3, 22, 23]);
 
-test("store rule 61: the next and the latest occurrence agree with a model around changes of clocks @slow", () => {
+test("store rule 61: the next and the latest occurrence agree with a model around changes of clocks @slow", async () => {
   const moments = fc.array(fc.double({ min: 0.5, max: 1.99, noNaN: true }), {
     minLength: 1,
     maxLength: 5,
@@ -221,5 +221,5 @@ test("store rule 61: the next and the latest occurrence agree with a model aroun
       }
     },
   );
-  fc.assert(property, { numRuns: 200 });
+  await fc.assert(property, { numRuns: 200 });
 });

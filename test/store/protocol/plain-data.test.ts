@@ -32,8 +32,8 @@ const { data } = fc.letrec((tie) => ({
   ),
 }));
 
-test("all plain data comes back unchanged, also with fields that look like bytes or dates (store rule 170) @slow", () => {
-  fc.assert(
+test("all plain data comes back unchanged, also with fields that look like bytes or dates (store rule 170) @slow", async () => {
+  await fc.assert(
     fc.property(data, (given) => {
       expect(fromStored(toStored(given))).toEqual(given);
     }),
@@ -174,10 +174,10 @@ test("a transaction reads and writes a table, and changing an object writes noth
   await client.close();
 });
 
-test("store rule 339: valueFromJson refuses an integer that it would round, but none that we write", () => {
+test("store rule 339: valueFromJson refuses an integer that it would round, but none that we write", async () => {
   expect(() => valueFromJson('{"id":1234567890123456789}')).toThrow("would be rounded");
   expect(valueFromJson('"1234567890123456789"')).toBe("1234567890123456789");
-  fc.assert(
+  await fc.assert(
     fc.property(fc.double({ min: 1e14, max: 1e23, noNaN: true }), (number) => {
       expect(valueFromJson(valueToJson([number, -number]))).toEqual([number, -number]);
     }),
@@ -196,7 +196,7 @@ test("the error for an object that prints itself like a number names its class",
   expect(() => toStored([tagged])).toThrow("not Decimal(19.99)");
 });
 
-test("a copy for a caller in the same thread is what the text would give, in the same order", () => {
+test("a copy for a caller in the same thread is what the text would give, in the same order", async () => {
   const odd = fc.constantFrom<unknown>(
     -0,
     NaN,
@@ -206,7 +206,7 @@ test("a copy for a caller in the same thread is what the text would give, in the
     Buffer.of(1),
   );
   const row = fc.dictionary(fc.constantFrom("b", "a", "$bytes"), fc.oneof(data, odd));
-  fc.assert(
+  await fc.assert(
     fc.property(row, (value) => {
       const copy = plainCopyOf(value, MAX_VALUE_LENGTH);
       fc.pre(copy !== undefined);

@@ -101,7 +101,7 @@ test("the measurement finds the memory of a copy that is made field by field @sl
 test.each(Object.entries(WAYS))(
   "%s needs at most 50 times the memory of its JSON @nightly",
   async (way, convert) => {
-    const property = fc.asyncProperty(anyValue, async (value) => {
+    const property = fc.property(anyValue, async (value) => {
       // A snapshot has a longer text than the JSON.
       const text = valueToJson(value as PlainValue);
       const bytes =

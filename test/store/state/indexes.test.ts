@@ -91,7 +91,7 @@ const isIndexed = (value: unknown): boolean =>
   value !== undefined && value !== null && !Array.isArray(value);
 
 describe("store rules 233 and 234: an index answers like filtering and sorting", () => {
-  test("the texts of lists of values sort like these lists", () => {
+  test("the texts of lists of values sort like these lists", async () => {
     const unit = fc.constantFrom(..."\0\x01\x02a\ud7fe\ud7ff\udfff\ud800\ue000\uffff".split(""));
     const value = fc.oneof(
       oddValue,
@@ -100,7 +100,7 @@ describe("store rules 233 and 234: an index answers like filtering and sorting",
       fc.string({ unit, maxLength: 3 }),
     );
     const list = fc.tuple(fc.oneof(fewValues, value), value);
-    fc.assert(
+    await fc.assert(
       fc.property(list, list, (left, right) => {
         const [first, second] = [left, right].map((all) => all.map(partOf).join(""));
         expect(Math.sign(compare(first, second))).toBe(Math.sign(compareAll(left, right)));
@@ -113,7 +113,7 @@ describe("store rules 233 and 234: an index answers like filtering and sorting",
   test("pages and counts are right after writes before, during and after the build", async () => {
     const ranges = fc.array(range, { minLength: 6, maxLength: 6 });
     await fc.assert(
-      fc.asyncProperty(transactions, fc.nat(8), ranges, async (all, declaredAt, asked) => {
+      fc.property(transactions, fc.nat(8), ranges, async (all, declaredAt, asked) => {
         const { store, read, declare, step } = newStore();
         const rows = new Map<string, Data | undefined>();
         for (const [at, writes] of all.entries()) {
@@ -160,7 +160,7 @@ describe("store rules 233 and 234: an index answers like filtering and sorting",
 describe("store rule 235: a unique index decides like a scan", () => {
   test("a transaction is refused exactly if two rows would have the same value at its end", async () => {
     await fc.assert(
-      fc.asyncProperty(transactions, async (all) => {
+      fc.property(transactions, async (all) => {
         const { store, read, declare } = newStore();
         await declare(UNIQUE);
         let rows = new Map<string, Data | undefined>();
@@ -194,7 +194,7 @@ describe("store rule 235: a unique index decides like a scan", () => {
 
   test("an index that is not enforced counts duplicates, and finds the row that is left", async () => {
     await fc.assert(
-      fc.asyncProperty(transactions, async (all) => {
+      fc.property(transactions, async (all) => {
         const { store, read, declare } = newStore();
         await declare({ ...UNIQUE, isEnforced: false });
 

@@ -229,7 +229,7 @@ describe("a member whose memory is always full", () => {
     const commands = fc.array(command, { maxLength: 60, size: "max" });
     const restarts = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { maxLength: 3 });
     const memory = fc.constantFrom(1, 500);
-    const property = fc.asyncProperty(commands, restarts, memory, async (history, steps, bytes) => {
+    const property = fc.property(commands, restarts, memory, async (history, steps, bytes) => {
       const entries = entriesOf([...setup, ...history], 40);
       const expected = new StoreMachine();
       const results = await expected.apply(entries);

@@ -12,10 +12,12 @@ import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { encodeBlocks } from "../../../src/raft/codec/blocks.ts";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
 import { isPromise } from "../../../src/raft/util/promises.ts";
-import { command, range, sample, withoutLifetimes } from "../support/histories.ts";
+import { command, range, samplesOf, withoutLifetimes } from "../support/histories.ts";
 import { NaiveStore } from "../support/naive-store.ts";
 import { TestStore } from "../support/test-store.ts";
 import { quickConformance } from "../../support/conformance.ts";
+
+const [commandsOf, rangesOf] = [await samplesOf(command, 60), await samplesOf(range, 10)];
 
 function entry(index: number, payload: Uint8Array): AppliedCommand {
   return { index, term: 1, time: index, payload };
@@ -67,10 +69,10 @@ describe("conformance of StoreMachine", () => {
   const malformed = Uint8Array.of(0xc1);
   const cases = quickConformance({
     create: () => withoutLifetimes(new StoreMachine()),
-    commands: (seed) => [...sample(command, seed, 60).map(encodeCommand), malformed],
+    commands: (seed) => [...commandsOf(seed).map(encodeCommand), malformed],
     queries: (seed) => [
       { type: "range", start: undefined, end: undefined, limit: 1000, reverse: false } as const,
-      ...sample(range, seed, 10),
+      ...rangesOf(seed),
     ],
   });
   for (const { name, run } of cases)
@@ -80,7 +82,7 @@ describe("conformance of StoreMachine", () => {
 test("StoreMachine returns the same results as a naive store, including ranges and transactions", async () => {
   const history = fc.array(fc.oneof(command, range), { maxLength: 60, size: "max" });
   await fc.assert(
-    fc.asyncProperty(history, async (steps) => {
+    fc.property(history, async (steps) => {
       const store = new TestStore();
       withoutLifetimes(store.machine);
       const model = new NaiveStore();
@@ -109,7 +111,7 @@ test("rule 63: any bytes get a result instead of an exception, and the same one 
     fc.jsonValue().map(encode),
   );
   await fc.assert(
-    fc.asyncProperty(fc.array(bytes, { maxLength: 10 }), async (payloads) => {
+    fc.property(fc.array(bytes, { maxLength: 10 }), async (payloads) => {
       const entries = payloads.map((payload, at) => entry(at + 1, payload));
       const [left, right] = [new StoreMachine(), new StoreMachine()];
       const copies = entries.map((each) => ({ ...each }));
@@ -272,7 +274,7 @@ describe("snapshots", () => {
 
 test("stored values do not change if the caller overwrites the bytes of the command", async () => {
   await fc.assert(
-    fc.asyncProperty(command, async (what) => {
+    fc.property(command, async (what) => {
       const machine = new StoreMachine();
       const bytes = encodeCommand(what);
       await machine.apply([entry(1, bytes)]);

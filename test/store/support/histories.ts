@@ -1,5 +1,6 @@
 /** Random commands. They use few keys, so that they affect each other, and values of all types. */
 
+import assert from "node:assert/strict";
 import * as fc from "fast-check";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { RangeAnswer } from "../../../src/store/protocol/results.ts";
@@ -97,13 +98,15 @@ export const range: fc.Arbitrary<RangeQuery> = fc.record({
   reverse: fc.boolean(),
 });
 
-/** Generates samples. The same seed always gives the same ones. */
-export function sample<Value>(
+/** Generates samples for the ten seeds of the conformance tests, and returns the function that has those of a seed. */
+export async function samplesOf<Value>(
   arbitrary: fc.Arbitrary<Value>,
-  seed: number,
   count: number,
-): Value[] {
-  return fc.sample(arbitrary, { seed, numRuns: count });
+): Promise<(seed: number) => Value[]> {
+  const all: Value[][] = [];
+  for (let seed = 0; seed < 10; seed += 1)
+    all.push(await fc.sample(arbitrary, { seed, numRuns: count }));
+  return (seed) => all[seed] ?? assert.fail(`the seed ${seed} has no samples`);
 }
 
 /** Removes the lifetimes from the answers of a store to range queries. They are no part of the state, but estimates that depend on a clock. */

@@ -44,10 +44,10 @@ export function drawProcesses(
   const shown = bars.filter(({ fromUs, toUs }) => frame.shows(fromUs, toUs)).slice(0, MAX_BARS);
   const hasLabels = shown.length <= MAX_LABELS;
   let [lanes, names, bottom] = ["", "", top];
-  for (const [process, all] of groupedBy("process", shown)) {
+  for (const [process, all] of Map.groupBy(shown, ({ task }) => task.process)) {
     /** The right end of each row. */
     const ends: number[] = [];
-    for (const own of groupedBy("name", all).values()) {
+    for (const own of Map.groupBy(all, ({ task }) => task.name).values()) {
       const placed = place(frame, own, hasLabels);
       const rows = Math.max(...placed.map(({ row }) => row)) + 1;
       const left = Math.min(...placed.map(({ from }) => from));
@@ -63,15 +63,6 @@ export function drawProcesses(
     bottom += ends.length * ROW + 10;
   }
   return { lanes, names, bottom };
-}
-
-function groupedBy(
-  field: keyof ServiceBar["task"],
-  all: readonly ServiceBar[],
-): ReadonlyMap<string, readonly ServiceBar[]> {
-  const groups = new Map<string, readonly ServiceBar[]>();
-  for (const bar of all) groups.set(bar.task[field], [...(groups.get(bar.task[field]) ?? []), bar]);
-  return groups;
 }
 
 /** Puts each bar of one task into the first row that has room for it. */

@@ -402,7 +402,6 @@ export class StoreWorkload implements Workload<KeyOperation> {
       status: undefined,
       found: undefined,
       foundIndex: undefined,
-      // In Node 20, an object that begins with a spread is slow to extend.
       ...newOperation(scheduler, id, client.number, asked.call),
       ...asked,
     };

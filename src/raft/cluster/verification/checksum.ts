@@ -7,7 +7,6 @@
 
 import { privateText } from "../../util/logging.ts";
 import { crc32 } from "node:zlib";
-import { continueCrc } from "../../codec/bytes.ts";
 import { compareText, sortedByKey } from "../../codec/text.ts";
 import { MAX_PARTS } from "../../codec/verification.ts";
 import type {
@@ -58,7 +57,7 @@ export class ChecksumBuilder {
       this.#parts.push(part);
     }
     part.last = path;
-    part.sum = sumOf(part.sum, mixed(value === undefined ? ~ofPath : continueCrc(ofPath, value)));
+    part.sum = sumOf(part.sum, mixed(value === undefined ? ~ofPath : crc32(value, ofPath)));
     part.records += 1;
     part.isDamaged ||= value === undefined;
     this.records += 1;

@@ -159,9 +159,7 @@ export class Journal {
   }
 
   #unread(name: string): Unread[] {
-    const found = this.#inbox.get(name) ?? [];
-    this.#inbox.set(name, found);
-    return found;
+    return this.#inbox.getOrInsert(name, []);
   }
 }
 

@@ -85,9 +85,6 @@ export interface Task extends Label {
   readonly options: StepOptions;
 }
 
-/** Number of the steps that are running in this process. */
-let stepsRunning = 0;
-
 export class StepAttempt implements StepContext {
   readonly attempt: number;
   readonly tx: CollectedJobWrites;
@@ -170,11 +167,8 @@ export class StepAttempt implements StepContext {
       beforePut: (table: RowType, tx?: object) =>
         (kind === "step" || tx !== this.tx) && this.#checkPut(table),
     };
-    stepsRunning += 1;
     const running = runningStep.run(tables, () => outcomeOf(() => run(this)));
     const outcome = await (attemptTimeoutMs ? this.#limit(running, attemptTimeoutMs) : running);
-    // Before Node 24, all promises of the process are slower while a context is in use.
-    if ((stepsRunning -= 1) === 0) runningStep.disable();
     const reads = [...(this.#reads ?? [])]
       .map(([prefix, migrations]) => ({ prefix, migrations }))
       .filter((read) => !this.#journal.reads.has(keyOfRead(read)));

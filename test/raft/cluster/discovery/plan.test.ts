@@ -56,7 +56,7 @@ function after(view: View, { add, remove }: MembershipChange): View {
 
 const votersOf = ({ instances }: View) => instances.filter(({ role }) => role === "voter");
 
-test("a change keeps the number of voters, and gives votes only to learners that are fit @slow", () => {
+test("a change keeps the number of voters, and gives votes only to learners that are fit @slow", async () => {
   const property = fc.property(anyView, (view) => {
     const step = planOf(view);
     if (step.type !== "change") return;
@@ -70,10 +70,10 @@ test("a change keeps the number of voters, and gives votes only to learners that
     for (const { isLeaving, silence } of old.filter(({ id }) => step.change.remove.includes(id)))
       expect(isLeaving || silence >= DEAD_AFTER).toBe(true);
   });
-  fc.assert(property, SETTINGS);
+  await fc.assert(property, SETTINGS);
 });
 
-test("the changes end if nothing else happens @slow", () => {
+test("the changes end if nothing else happens @slow", async () => {
   const property = fc.property(anyView, (first) => {
     let view = first;
     for (let changes = 0, step = planOf(view); step.type === "change"; step = planOf(view)) {
@@ -81,17 +81,17 @@ test("the changes end if nothing else happens @slow", () => {
       view = after(view, step.change);
     }
   });
-  fc.assert(property, SETTINGS);
+  await fc.assert(property, SETTINGS);
 });
 
-test("a voter may stop without a successor only if a majority stays", () => {
+test("a voter may stop without a successor only if a majority stays", async () => {
   const property = fc.property(anyView, (view) => {
     const voters = votersOf(view);
     const staying = voters.filter(({ isLeaving, silence }) => !isLeaving && silence === 0);
     const mayStop = voters.some(({ id, isLeaving }) => isLeaving && adviceFor(view, id) === "stop");
     expect(!mayStop || 2 * staying.length > voters.length).toBe(true);
   });
-  fc.assert(property, SETTINGS);
+  await fc.assert(property, SETTINGS);
 });
 
 /** In the end, each instance has caught up and reported, or is dead. */
@@ -104,7 +104,7 @@ const ready = (each: Instance): Instance => ({
   silence: each.silence && 1000,
 });
 
-test("a member is told to wait without a limit only if the plan can drop it in the end @slow", () => {
+test("a member is told to wait without a limit only if the plan can drop it in the end @slow", async () => {
   const property = fc.property(anyView, (first) => {
     let view: View = { ...first, instances: first.instances.map(ready) };
     const voters = votersOf(view);
@@ -114,7 +114,7 @@ test("a member is told to wait without a limit only if the plan can drop it in t
     const leaving = view.instances.filter(({ isLeaving, silence }) => isLeaving && silence === 0);
     expect(leaving.filter(({ id }) => adviceFor(view, id) === "wait")).toEqual([]);
   });
-  fc.assert(property, SETTINGS);
+  await fc.assert(property, SETTINGS);
 });
 
 const [MINUTE, HOUR] = [120, 7200];

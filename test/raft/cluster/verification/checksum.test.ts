@@ -39,13 +39,13 @@ test("the computation never changes, because members of different versions compa
   `);
 });
 
-test("each changed, missing or additional record lies in a range that is reported @slow", () => {
+test("each changed, missing or additional record lies in a range that is reported @slow", async () => {
   const change = fc.record({
     table: fc.constantFrom("a", "b", "c", "new"),
     at: fc.nat(3000),
     isDeleted: fc.boolean(),
   });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.nat(3000), fc.array(change, { maxLength: 40 }), (size, changes) => {
       const [right, wrong] = [stateOf(size), stateOf(size)];
       for (const { table, at, isDeleted } of changes)

@@ -14,10 +14,10 @@ function sumOf(sizes: readonly number[]): number {
   return sizes.reduce((sum, size) => sum + size, 0);
 }
 
-test("rule 59: cut keeps at most the allowed entries and bytes, and at most 64 entries fewer than possible", () => {
+test("rule 59: cut keeps at most the allowed entries and bytes, and at most 64 entries fewer than possible", async () => {
   const policies = fc.record({ keepEntries: fc.nat(300), keepBytes: fc.nat(2000) });
   const logs = fc.array(fc.nat(60), { minLength: 1, maxLength: 600 });
-  fc.assert(
+  await fc.assert(
     fc.property(policies, logs, fc.nat(50), (policy, sizes, cutEvery) => {
       const marks = new LogMarks(policy);
       for (const [at, size] of sizes.entries()) {

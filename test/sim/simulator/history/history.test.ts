@@ -136,8 +136,8 @@ describe("history files", () => {
     );
   });
 
-  test("each operation is one line of JSON, whatever its key", () => {
-    fc.assert(
+  test("each operation is one line of JSON, whatever its key", async () => {
+    await fc.assert(
       fc.property(
         someBrokenHistory({ maxLength: 20, keys: [key, '\n\u2028"', "é"] }),
         (history) => {

@@ -174,8 +174,8 @@ test("a violation contains the longest linearizable prefix and the operation tha
 describe("checkLinearizability compared with a check of all orders", () => {
   const options = { maxLength: 6, keys: [key] };
 
-  test("correct histories are accepted @slow", () => {
-    fc.assert(
+  test("correct histories are accepted @slow", async () => {
+    await fc.assert(
       fc.property(someTrueHistory({ maxLength: 150, keys: ["k", "l"] }), ({ history }) => {
         expect(checkLinearizability(history).type).toBe("linearizable");
         expect(checkLinearizability(history.toReversed()).type).toBe("linearizable");
@@ -184,9 +184,9 @@ describe("checkLinearizability compared with a check of all orders", () => {
     );
   });
 
-  test("the verdict on damaged histories is correct @slow", () => {
+  test("the verdict on damaged histories is correct @slow", async () => {
     const verdicts = { linearizable: 0, violation: 0, undecided: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(someBrokenHistory(options), (history) => {
         const { type } = checkLinearizability(history);
         verdicts[type]++;
@@ -199,8 +199,8 @@ describe("checkLinearizability compared with a check of all orders", () => {
     expect(verdicts.undecided).toBe(0);
   });
 
-  test("without the blocked operation of a violation, the history is linearizable", () => {
-    fc.assert(
+  test("without the blocked operation of a violation, the history is linearizable", async () => {
+    await fc.assert(
       fc.property(someBrokenHistory(options), (history) => {
         const verdict = checkLinearizability(history);
         if (verdict.type !== "violation") return;

@@ -228,8 +228,8 @@ describe("checkWitness with a golden log", () => {
 });
 
 describe("checkWitness compared with a check of all orders", () => {
-  test("correct histories are accepted with and without a golden log @slow", () => {
-    fc.assert(
+  test("correct histories are accepted with and without a golden log @slow", async () => {
+    await fc.assert(
       fc.property(someTrueHistory({ maxLength: 40, keys: ["k", "l"] }), (drawn) => {
         const { history } = drawn;
         expect(checkWitness(history, { golden: drawn.golden }).type).toBe("linearizable");
@@ -239,9 +239,9 @@ describe("checkWitness compared with a check of all orders", () => {
     );
   });
 
-  test("every accepted history is linearizable @slow", () => {
+  test("every accepted history is linearizable @slow", async () => {
     const verdicts = { linearizable: 0, violation: 0, undecided: 0 };
-    fc.assert(
+    await fc.assert(
       fc.property(someBrokenHistory({ maxLength: 6, keys: [key] }), (history) => {
         const { type } = checkWitness(history);
         verdicts[type]++;

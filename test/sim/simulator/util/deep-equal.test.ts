@@ -34,7 +34,7 @@ test.each<[unknown, unknown]>([
   expect(deepEqual(b, a)).toBe(false);
 });
 
-test("deepEqual agrees with isDeepStrictEqual of Node on plain data", () => {
+test("deepEqual agrees with isDeepStrictEqual of Node on plain data", async () => {
   const leaf = fc.constantFrom<unknown>(0, 1, "", "x", null, true);
   const { value } = fc.letrec<{ value: unknown }>((tie) => ({
     value: fc.oneof(
@@ -43,7 +43,7 @@ test("deepEqual agrees with isDeepStrictEqual of Node on plain data", () => {
       fc.dictionary(fc.constantFrom("a", "b", "c"), tie("value"), { noNullPrototype: true }),
     ),
   }));
-  fc.assert(
+  await fc.assert(
     fc.property(value, value, (a, b) => {
       expect(deepEqual(a, b)).toBe(isDeepStrictEqual(a, b));
       expect(deepEqual(a, structuredClone(a))).toBe(true);

@@ -16,8 +16,8 @@ const enqueue = (options: Partial<EnqueueWrite>): EnqueueWrite => ({
   ...options,
 });
 
-test("plain JSON arrives unchanged", () => {
-  fc.assert(
+test("plain JSON arrives unchanged", async () => {
+  await fc.assert(
     fc.property(fc.jsonValue({ maxDepth: 5 }), (data) => {
       expect(JSON.parse(jsonFrom("data", data))).toEqual(JSON.parse(JSON.stringify(data)));
     }),

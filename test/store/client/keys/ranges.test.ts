@@ -40,7 +40,9 @@ async function keysOf(entries: AsyncIterable<{ readonly key: string }>): Promise
 
 test("store rule 164: the pages of a client, a table and a query have exactly the selected keys", async () => {
   await using db = await testCluster({ modules: [shop] });
-  const all = [...new Set(fc.sample(text, { numRuns: 150, seed: 1 }))].filter(Boolean).toSorted();
+  const all = [...new Set(await fc.sample(text, { numRuns: 150, seed: 1 }))]
+    .filter(Boolean)
+    .toSorted();
   await fill(db, ["shop/items", "shop/items0", ...all.map((key) => BASE + key)]);
   const ways: ((range: RangeOptions) => Promise<RangePage<{ readonly key: string }>>)[] = [
     (range) => db.table(shop, "items").range(range),
@@ -52,7 +54,7 @@ test("store rule 164: the pages of a client, a table and a query have exactly th
   const limits = fc.integer({ min: 1, max: 40 });
 
   await fc.assert(
-    fc.asyncProperty(fc.record(parts, { requiredKeys: [] }), limits, async (range, limit) => {
+    fc.property(fc.record(parts, { requiredKeys: [] }), limits, async (range, limit) => {
       const { prefix = "", start = "", end, reverse = false } = range;
       const selected = all.filter(
         (key) => key.startsWith(prefix) && key >= start && (end === undefined || key < end),

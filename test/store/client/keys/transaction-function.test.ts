@@ -240,7 +240,7 @@ test("a function reads and writes the same values as a list of the same operatio
   const supported = operation.filter(({ type }) => type !== "compare-and-set");
   const lists = fc.array(supported, { minLength: 1, maxLength: 8 });
   await fc.assert(
-    fc.asyncProperty(lists, lists, async (before, stored) => {
+    fc.property(lists, lists, async (before, stored) => {
       const operations = stored.map((each) =>
         each.type === "put" ? { ...each, value: fromStored(each.value) } : each,
       ) as KeyOperation<PlainValue>[];

@@ -158,7 +158,7 @@ function tokenOf(lock: HeldLock): number | undefined {
 
 test("store rules 18, 20 and 22: no history of calls and faults gives a lock to two holders or leaves a place behind", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(step, { maxLength: 60, size: "max" }), async (actions) => {
+    fc.property(fc.array(step, { maxLength: 60, size: "max" }), async (actions) => {
       const run = new Run();
       for (const action of actions) {
         await run.execute(action);

@@ -87,7 +87,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ gap, restore: fc.constant(true) }) },
 );
 
-test("store rules 9, 10 and 12: a member finds the same changes as a naive model, or none if some are forgotten @slow", () => {
+test("store rules 9, 10 and 12: a member finds the same changes as a naive model, or none if some are forgotten @slow", async () => {
   let [complete, lost] = [0, 0];
   const property = fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
     const recent = new RecentChanges({
@@ -122,11 +122,11 @@ test("store rules 9, 10 and 12: a member finds the same changes as a naive model
       else complete += 1;
     }
   });
-  fc.assert(property, { numRuns: 400 });
+  await fc.assert(property, { numRuns: 400 });
   expect(Math.min(complete, lost)).toBeGreaterThan(100);
 });
 
-test("a search that skips blocks of other keys misses no change, even if a log index spans blocks @slow", () => {
+test("a search that skips blocks of other keys misses no change, even if a log index spans blocks @slow", async () => {
   const entries = fc.array(fc.array(key, { maxLength: 5 }), { maxLength: 30, size: "max" });
   const property = fc.property(entries, key, fc.boolean(), (all, text, isPrefix) => {
     const both = [new History({ ...STORE_BOUNDS, historyBlockBytes: 600 }), new RecentChanges()];
@@ -141,7 +141,7 @@ test("a search that skips blocks of other keys misses no change, even if a log i
       expect(fast).toEqual(plain);
     }
   });
-  fc.assert(property);
+  await fc.assert(property);
 });
 
 test("a member remembers changes of almost 8 MiB @slow", () => {

@@ -11,7 +11,7 @@ import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 import { durableTables } from "../../../../src/raft/tables/durable.ts";
 import { withoutWait } from "../../../support/waits.ts";
 import { TestDisk } from "../../../raft/tables/support.ts";
-import { sample } from "../../support/histories.ts";
+import { samplesOf } from "../../support/histories.ts";
 import { quickConformance } from "../../../support/conformance.ts";
 
 /** The first commands create a lease with two workers. */
@@ -106,7 +106,8 @@ function payloadsOf(commands: readonly StoreCommand[]): readonly Uint8Array[] {
   return [...SETUP, ...commands].map((each) => stamped(encodeCommand(each), 0));
 }
 
-describe("conformance of queues", () => {
+describe("conformance of queues", async () => {
+  const commandsOf = await samplesOf(command, 60);
   const cases = quickConformance({
     create() {
       const machine = new StoreMachine();
@@ -121,7 +122,7 @@ describe("conformance of queues", () => {
         restore: (chunks: AsyncIterable<Uint8Array>) => machine.restore(chunks),
       };
     },
-    commands: (seed) => payloadsOf(sample(command, seed, 60)),
+    commands: (seed) => payloadsOf(commandsOf(seed)),
     queries: () => queries,
   });
   for (const { name, run } of cases)
@@ -138,7 +139,7 @@ test("a member that restarts with its tables has the same queues as one that has
   const commands = fc.array(command, { maxLength: 60, size: "max" });
   const steps = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { maxLength: 4 });
   await fc.assert(
-    fc.asyncProperty(commands, steps, async (history, restarts) => {
+    fc.property(commands, steps, async (history, restarts) => {
       const entries = payloadsOf(history).map((payload, at): AppliedCommand => {
         return { index: at + 1, term: 1, time: 20 * at, payload };
       });

@@ -491,7 +491,7 @@ function statusOf({ id: name, state, since, key, priority, attempt }: NaiveJob) 
 
 test("queues have the same jobs, claims and dead letters as arrays that are searched", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.constantFrom<1 | 3 | 20>(1, 3, 20),
       history,
       fc.constantFrom({ duePerTick: 1, smallLease: 0 }, { duePerTick: 3, startsPerStep: 2 }, {}),
@@ -511,7 +511,7 @@ test("queues with suspects and a rate limit start the same jobs as those arrays"
   const limits = { max: fc.constantFrom(1, 2), perMs: fc.constantFrom(45, 1_000, 30_000, 60_000) };
   const later = action.filter(({ type }) => /^(pass|finish|burst|pause-queue)$/.test(type));
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.record(limits),
       fc.array(later, { maxLength: 30, size: "max" }),
       async (rateLimit, actions) => {
@@ -536,7 +536,7 @@ test("queues with many parked jobs start the same jobs as those arrays", async (
     /^(work|leave|redrive|cancel-job|reschedule)$/.test(type),
   );
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(fc.oneof(parking, parking, events, action), { maxLength: 60, size: "max" }),
       async (actions) => {
         const run = new Run();
@@ -577,7 +577,7 @@ test("parents and their children have the same states and journals as those arra
   const others = action.filter(({ type }) => !/^(burst|work|leave|attendance|clock)$/.test(type));
   const family = fc.oneof(children, others, others, others);
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.constantFrom(1, 2, 6),
       fc.array(family, { maxLength: 60, size: "max" }),
       async (maxWaiting, actions) => {

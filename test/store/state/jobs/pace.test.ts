@@ -124,7 +124,7 @@ test.each([-1, Number.NaN, Infinity, "2"])(
   },
 );
 
-test("store rule 48: no window has more than max starts, a job does not wait much longer, and the state stays small @slow", () => {
+test("store rule 48: no window has more than max starts, a job does not wait much longer, and the state stays small @slow", async () => {
   const limits = fc.record({
     max: fc.integer({ min: 1, max: 150 }),
     perMs: fc.constantFrom(1, 33, 1_000, 60_000, 86_400_000),
@@ -133,7 +133,7 @@ test("store rule 48: no window has more than max starts, a job does not wait muc
     minLength: 300,
     maxLength: 300,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(limits, gaps, ({ max, perMs }, pauses) => {
       const queue = { ...newQueue("q", 0), rateLimit: { max, perMs } };
       const starts: number[] = [];

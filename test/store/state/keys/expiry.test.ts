@@ -138,7 +138,7 @@ test("store rules 1, 88 and 161: only the last lifetime of a key counts, with an
     ttlMs: fc.integer({ min: 1, max: 9 }),
     origin: fc.constantFrom(100, 100, 100, 96, 104, undefined),
   });
-  const property = fc.asyncProperty(fc.array(step, { minLength: 30 }), async (steps) => {
+  const property = fc.property(fc.array(step, { minLength: 30 }), async (steps) => {
     const store = new TestStore();
     let last: { time: number; wallTime: number } | undefined;
     for (const { action, afterMs, ttlMs, origin } of steps) {

@@ -56,7 +56,7 @@ const action = fc.oneof(
 
 test("store rule 3: Deadlines returns what is due in the same order as a sorted array @slow", async () => {
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.array(action, { maxLength: 40, size: "max" }),
       fc.nat(120),
       async (actions, maxLength) => {

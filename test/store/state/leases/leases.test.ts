@@ -183,7 +183,7 @@ async function execute(store: Coordination, ids: number[], step: Action): Promis
 
 test("Leases gives the same results as an array of leases @slow", async () => {
   await fc.assert(
-    fc.asyncProperty(fc.array(action, { maxLength: 60, size: "max" }), async (actions) => {
+    fc.property(fc.array(action, { maxLength: 60, size: "max" }), async (actions) => {
       let store = new Coordination();
       const ids: number[] = [];
       const model: (NaiveLease | undefined)[] = [];

@@ -5,9 +5,9 @@ import type { NumberSet } from "../../../../src/store/state/leases.ts";
 
 const numbers = Array.from({ length: 20 }, (_, number) => number);
 
-test("a number set has the same numbers as a Set, and as few ranges as possible", () => {
+test("a number set has the same numbers as a Set, and as few ranges as possible", async () => {
   const range = fc.tuple(fc.nat(15), fc.integer({ min: 1, max: 4 }));
-  fc.assert(
+  await fc.assert(
     fc.property(fc.array(range, { maxLength: 12 }), (ranges) => {
       let set: NumberSet = [];
       const model = new Set<number>();

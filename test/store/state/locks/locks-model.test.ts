@@ -82,7 +82,7 @@ function execute(store: Coordination, model: NaiveLocks, ids: number[], step: Ac
 
 test("Locks gives the same results as arrays that are searched, and has the same requests", async () => {
   await fc.assert(
-    fc.asyncProperty(history, async (actions) => {
+    fc.property(history, async (actions) => {
       let store = new Coordination();
       const model = new NaiveLocks();
       const ids: number[] = [];
@@ -103,7 +103,7 @@ test("Locks gives the same results as arrays that are searched, and has the same
 
 test("store rule 17: an exclusive holder has a higher token than all earlier holders of the lock", async () => {
   await fc.assert(
-    fc.asyncProperty(history, async (actions) => {
+    fc.property(history, async (actions) => {
       const store = new Coordination();
       const model = new NaiveLocks();
       const ids: number[] = [];
