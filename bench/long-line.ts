@@ -47,8 +47,10 @@ class LongLine implements Disposable {
 
   /** Timers with the same delay keep their order. */
   #forward(from: Socket, to: Socket, delayMs: number): void {
-    const later = (action: () => void): void =>
-      void (delayMs === 0 ? action() : setTimeout(action, delayMs));
+    const later = (action: () => void): void => {
+      if (delayMs === 0) action();
+      else setTimeout(action, delayMs);
+    };
     from.setNoDelay(true).on("error", () => undefined);
     from.on("close", () => later(() => to.destroy()));
     from.on("data", (data) => later(() => to.write(data)));

@@ -10,7 +10,9 @@ const { Redis } = library("ioredis");
 const url = `redis://${process.argv[2]}`;
 const redis = new Redis(url);
 const plain: Target = {
-  prepare: async () => void (await redis.ping()),
+  prepare: async () => {
+    await redis.ping();
+  },
   put: (token, key, value, outcome) => settle(redis.set(key, value), token, outcome),
   get: (token, key, outcome) => settle(redis.get(key), token, outcome),
 };

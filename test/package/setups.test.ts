@@ -28,7 +28,9 @@ const simulateCounter = () =>
     runs: 1,
     seed: 4,
     stateMachine: counter,
-    workload: async ({ propose }) => void (await propose(jsonCommand("add", 1))),
+    workload: async ({ propose }) => {
+      await propose(jsonCommand("add", 1));
+    },
     atEnd: () => undefined,
   });
 

@@ -25,7 +25,9 @@ test("seeds with changed code keep what was acknowledged, and the operator follo
 
   for (let seed = 1; seed <= 8; seed += 1) {
     const { violation } = await runProfile(generate(seed, { profile: "mistakes" }), {
-      onEvent: (event) => void (event.type === "operator" && steps.push(event.text)),
+      onEvent: (event) => {
+        if (event.type === "operator") steps.push(event.text);
+      },
     });
     expect(violation).toBeUndefined();
   }

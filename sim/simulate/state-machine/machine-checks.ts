@@ -101,7 +101,10 @@ export class MachineChecks {
           ? (await this.#replays.at(index)).query(request.query)
           : await this.#replays.resultAt(index);
         // An asynchronous query may read a newer state, so its answer cannot be compared.
-        if (isRead && expected instanceof Promise) return void (await expected);
+        if (isRead && expected instanceof Promise) {
+          await expected;
+          return;
+        }
         if (isDeepStrictEqual(value, kept(expected))) return undefined;
         return `received ${valueText(value)} at index ${index} for its ${call}, but a new state machine that applied the same commands returned ${valueText(expected)}${isRead ? "" : await this.#causeAt(index)}`;
       },

@@ -183,7 +183,9 @@ export class Operator {
     crash(slot);
     process.replaceDisk(newDisk(slot), ghost().isBootstrapped);
     process.name = name;
-    later(RENEWAL_US, () => void (this.keptDown.has(slot) || start(slot)));
+    later(RENEWAL_US, () => {
+      if (!this.keptDown.has(slot)) start(slot);
+    });
   }
 
   #freeName(slot: number): string {

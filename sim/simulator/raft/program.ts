@@ -279,8 +279,16 @@ function change(target: object, edit: Input["edit"], value: unknown, rng: Rng): 
   const isNew = keys.length === 0 || (edit !== "touch" && edit !== "remove" && rng.chance(500_000));
   const fresh = Array.isArray(target) ? target.length : rng.pick(["a", "z", 5, "__proto__"]);
   const key = isNew ? fresh : rng.pick(keys);
-  if (isSet(target)) return void (edit === "remove" ? target.delete(key) : target.add(value));
-  if (isMap(target)) return void (edit === "remove" ? target.delete(key) : target.set(key, value));
+  if (isSet(target)) {
+    if (edit === "remove") target.delete(key);
+    else target.add(value);
+    return;
+  }
+  if (isMap(target)) {
+    if (edit === "remove") target.delete(key);
+    else target.set(key, value);
+    return;
+  }
   const fields = target as Record<string, unknown>;
   if (edit === "remove") delete fields[String(key)];
   else if (Object.hasOwn(target, String(key))) fields[String(key)] = value;

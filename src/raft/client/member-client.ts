@@ -200,7 +200,8 @@ export class MemberClient implements AsyncDisposable {
         const stopWatching = onAbort(call.signal, () => connection?.close());
         try {
           connection = await this.#connectTo(id, call.signal);
-          return void (await connection.request(body));
+          await connection.request(body);
+          return;
         } catch (error) {
           cause = error;
         } finally {

@@ -47,7 +47,9 @@ export class Parts {
     this.verifier = new Verifier(settings, node, metadata);
     const connections: Part = {
       moment: "before sending",
-      onTurn: () => void (members.onTurn(state) && transport.setPeers(members.peers())),
+      onTurn: () => {
+        if (members.onTurn(state)) transport.setPeers(members.peers());
+      },
     };
     const { clocks, bootstrapper, space, announcements, discovery, verifier } = this;
     const search = new Search(settings, node);

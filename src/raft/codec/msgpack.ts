@@ -28,6 +28,7 @@ const MARK = Buffer.from("\uFEFF");
  * Wraps an input for msgpackr that contains U+FEFF. msgpackr decodes strings of more than 64 bytes with a `TextDecoder`, which strips a
  * leading U+FEFF. This class prepends a second U+FEFF to such a string, so that the original one survives.
  */
+// oxlint-disable-next-line no-unnecessary-type-arguments -- The default of the constructor is `ArrayBuffer`.
 class MarkedInput extends Uint8Array<ArrayBufferLike> {
   static get [Symbol.species](): Uint8ArrayConstructor {
     return Uint8Array;

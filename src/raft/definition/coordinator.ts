@@ -422,6 +422,7 @@ export class Coordinator implements Supervised, Announcer {
     if (this.#copy?.after === after && this.#copy.isSaved)
       return encoded({ type: "exceptions", after, exceptions, isAccepted: true });
     if (this.#copy?.after === after && time < this.#copy.retryAt) return undefined;
+    // oxlint-disable-next-line no-unnecessary-type-assertion -- Without it, the field has the type `false`.
     const copy = (this.#copy = { after, isSaved: false as boolean, retryAt: Infinity });
     const { logger } = this.#host;
     const loss = `the failure of ${exceptions[1]} commands, from command ${exceptions[0]} on`;

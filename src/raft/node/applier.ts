@@ -123,7 +123,9 @@ export class Applier<Result> {
     const result = flushed.then(start);
     const capturing = flushed
       .catch(() => this.stop())
-      .then(() => void (this.#capturing === capturing && (this.#capturing = undefined)));
+      .then(() => {
+        if (this.#capturing === capturing) this.#capturing = undefined;
+      });
     this.#capturing = capturing;
     this.#node.track(capturing.then(() => flushed).then(() => this.#node.wantTurn()));
     return result;

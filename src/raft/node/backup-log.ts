@@ -175,7 +175,12 @@ function readerOf(chunks: Content["chunks"]) {
       yield part;
     }
   }
-  return { take, close: async () => void (await steps.return?.()) };
+  return {
+    take,
+    close: async () => {
+      await steps.return?.();
+    },
+  };
 }
 
 function logChanged(): RaftError {

@@ -68,8 +68,12 @@ export class MemoryDisk {
       sync: () => soon(() => undefined),
       openScratch: () => ({
         found: this.#scratch,
-        append: (text) => void (this.#owner === folder && (this.#scratch += text)),
-        replace: (text) => void (this.#owner === folder && (this.#scratch = text)),
+        append: (text) => {
+          if (this.#owner === folder) this.#scratch += text;
+        },
+        replace: (text) => {
+          if (this.#owner === folder) this.#scratch = text;
+        },
       }),
       close: async () => {
         if (this.#owner === folder) this.#owner = undefined;

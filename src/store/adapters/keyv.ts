@@ -75,7 +75,10 @@ export function keyvStore(db: Client, options: KeyvStoreOptions = {}): KeyvStore
     namespace: undefined,
     get: async <Value>(key: string) => (await read(key))?.value as Value | undefined,
     async set(given, value, ttl = 0) {
-      if (ttl < 0) return void (await store.delete(given));
+      if (ttl < 0) {
+        await store.delete(given);
+        return;
+      }
       const [short, lifetimeMs] = [keyFor(given), ttl ? ttlOf(ttl) : undefined];
       const visibleMs = lifetimeMs && lifetimeMs - Math.min(MARGIN_MS, lifetimeMs / 10);
       const hiddenAt = visibleMs && systemClock.wallTime() + visibleMs;

@@ -71,8 +71,9 @@ async function mailboxes() {
 function deafTo(frozen: ReadonlySet<string>, link: ClientLink): ClientLink {
   return {
     connect: (address, handler, signal) => {
-      const onFrame = (frame: Uint8Array): void =>
-        void (frozen.has(address) || handler.onFrame(frame));
+      const onFrame = (frame: Uint8Array): void => {
+        if (!frozen.has(address)) handler.onFrame(frame);
+      };
       return link.connect(address, { onFrame, onClose: (error) => handler.onClose(error) }, signal);
     },
     close: () => link.close(),

@@ -160,7 +160,9 @@ const MISTAKES: readonly (readonly [
         }),
       );
       return replaceInHandler(correct, {
-        onClose: (error) => void (isOver || correct?.onClose(error)),
+        onClose: (error) => {
+          if (!isOver) correct?.onClose(error);
+        },
       });
     }),
   ],

@@ -158,7 +158,9 @@ async function startSingleMember(clock: SlowClock, how: Conditions): Promise<Ree
     members: [{ id: "n1", address: "n1:1" }],
     stateMachine: machine,
     storage: withMethods(storage, {
-      write: async (write) => void (await Promise.all([storage.write(write), wait()])),
+      write: async (write) => {
+        await Promise.all([storage.write(write), wait()]);
+      },
       readEntries: (range) => wait().then(() => storage.readEntries(range)),
     }),
     transport: new MemoryNetwork({ clock }).transport("n1:1"),

@@ -41,9 +41,9 @@ class SocketCluster {
     const ids = Array.from({ length: size }, (_, at) => `n${at + 1}`);
     const members = ids.map((id) => ({ id, address: `${id}:1` }));
     const random = seededRandom(size);
-    onTestFinished(
-      async () => void (await cluster.settle(Promise.all(nodes.map((node) => node.stop())))),
-    );
+    onTestFinished(async () => {
+      await cluster.settle(Promise.all(nodes.map((node) => node.stop())));
+    });
     for (const id of ids) {
       const tls = hasTls ? certificate(id) : undefined;
       const transport = new ProxiedTransport({ listen: "127.0.0.1:0", tls });

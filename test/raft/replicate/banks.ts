@@ -26,7 +26,10 @@ export async function startBank(code: Code, options: object, env: NodeJS.Process
   child.stderr?.on("data", (text) => (log += String(text)));
   child.stderr?.pipe(process.stderr, { end: false });
   const exited = once(child, "close");
-  const kill = async () => void (child.kill("SIGKILL"), await exited);
+  const kill = async () => {
+    child.kill("SIGKILL");
+    await exited;
+  };
   onTestFinished(kill);
   const open = new Map<number, (answer: Answer) => void>();
   child.on("message", (answer: Answer) => open.get(answer.number)?.(answer));

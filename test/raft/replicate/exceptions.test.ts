@@ -240,7 +240,9 @@ test("the state machine of jsonState reads the variable that its advice names @s
   await at(1).kill();
 
   process.env[name] = value;
-  onTestFinished(() => void delete process.env[name]);
+  onTestFinished(() => {
+    delete process.env[name];
+  });
   await start(1, old);
 
   expect(await propose(1, "pay")).toBe(1);
@@ -359,7 +361,9 @@ test("commands, reads and a restart get through a flood of exceptions @slow", as
 test("a lone member that is killed before its snapshot refuses a fix, until that has a version @slow", async () => {
   const { at, read, start, clock, deploy, storageOf } = await membersOf(old);
   const disk = new EventEmitter();
-  storageOf(1).stageChunk = async () => void (await once(disk, "done"));
+  storageOf(1).stageChunk = async () => {
+    await once(disk, "done");
+  };
   await expect(clock.settle(at(1).propose("freeze"))).rejects.toMatchObject(FAILED);
   const killed = at(1).kill();
   disk.emit("done");
@@ -487,9 +491,9 @@ test("a repair of a member with a class instance keeps its log instead of its st
 
 test("a large state is searched for a class instance without a comparison @slow", async () => {
   const initial = { rows: Array.from({ length: 100_000 }, () => 0) };
-  const large = bankOf(
-    (state: { tally?: Tally }, name) => void (name === "odd" && (state.tally = new Tally())),
-  );
+  const large = bankOf((state: { tally?: Tally }, name) => {
+    if (name === "odd") state.tally = new Tally();
+  });
   const { at, clock, propose, settle } = await membersOf({ ...large, initial });
   await propose(1, "pay");
   await settle(at(1).node.verify());

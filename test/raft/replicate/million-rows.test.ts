@@ -16,7 +16,10 @@ test("a million rows go through a release, a kill and a wiped member without a l
     const args = [`${version}`, JSON.stringify({ id, peers, data })];
     const child = fork(new URL("million-member.mjs", import.meta.url), args, { execArgv: [] });
     const exited = once(child, "exit");
-    const kill = async () => void (child.kill("SIGKILL"), await exited);
+    const kill = async () => {
+      child.kill("SIGKILL");
+      await exited;
+    };
     onTestFinished(kill);
     child.on("message", (message: { paid?: string[]; waitedMs: number; answer?: unknown }) => {
       if (message.paid === undefined) return void child.emit("answer", message.answer);

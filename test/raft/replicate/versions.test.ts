@@ -112,7 +112,10 @@ test("a jump runs all upgrades in order, and a new cluster runs none", async () 
 
 test.each<[string, ((state: Record<string, unknown>) => unknown) | undefined]>([
   ["adds cents and drops euros", undefined],
-  ["drops euros, so upgrade must return", (state) => void { cents: state["euros"] }],
+  [
+    "drops euros, so upgrade must return",
+    (state) => void Object.assign({}, { cents: state["euros"] }),
+  ],
   ["JSON", (state) => (delete state["euros"], JSON.parse("{"))],
   ["the field cents is missing", (state) => (state["tags"] = {})],
   ["the same type as initial", (state) => (state["cents"] = 1)],
@@ -139,7 +142,15 @@ test("a field that an earlier release has removed holds the switch until upgrade
   await deploy(next, 1);
   expect(waitingFor(1)).toContain("or delete old");
 
-  await deploy({ ...next, upgrade: (state: { old?: number }) => void delete state.old }, 1);
+  await deploy(
+    {
+      ...next,
+      upgrade: (state: { old?: number }) => {
+        delete state.old;
+      },
+    },
+    1,
+  );
 
   expect(await read(1)).toEqual({ euros: 0, tags: [] });
 });

@@ -78,7 +78,9 @@ test.each(["all", "leader"])(
         return RaftNode.start({ id, members, transport, storage: memoryStorage(), ...machine });
       }),
     );
-    onTestFinished(async () => void (await Promise.all(nodes.map((node) => node.stop()))));
+    onTestFinished(async () => {
+      await Promise.all(nodes.map((node) => node.stop()));
+    });
     await Promise.all(nodes.map((node) => node.ready()));
     const leader = nodes.findIndex((node) => node.status().role === "leader");
     const addresses = members.map(({ address }) => address);

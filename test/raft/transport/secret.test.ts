@@ -108,7 +108,9 @@ describe("a secret", () => {
 
   test.each(["bun", "deno"])("a secret is unsupported in %s, unlike certificates", (runtime) => {
     process.versions[runtime] = "1";
-    onTestFinished(() => void delete process.versions[runtime]);
+    onTestFinished(() => {
+      delete process.versions[runtime];
+    });
     const unsupported = expect.objectContaining({ code: "RAFT_UNSUPPORTED" }) as Error;
 
     expect(() => new TcpTransport({ secret })).toThrow(unsupported);

@@ -22,9 +22,9 @@ describe.each([
     const db = await testCluster();
     afterAll(() => db.close());
     // Keyv 6 has changed this result for all stores.
-    const isChanged = (name: string) => version === 6 && /deleteMany.*nonexistent/.test(name);
+    const changed = version === 6 ? /deleteMany.*nonexistent/ : undefined;
     const register: (name: string, run: () => unknown) => void = test;
-    const it = (name: string, run: () => unknown) => isChanged(name) || register(name, run);
+    const it = (name: string, run: () => unknown) => changed?.test(name) || register(name, run);
     for (const tests of [keyvTestSuite, keyvIteratorTests])
       tests({ ...vitest, it } as never, Class, () => keyvStore(db));
   });

@@ -8,7 +8,9 @@ import { World } from "../support/world.ts";
 
 async function setUp() {
   const world = await World.start();
-  onTestFinished(async () => void (await world.stop()));
+  onTestFinished(async () => {
+    await world.stop();
+  });
   const { cluster } = world;
   const { clock } = cluster;
   const leader = await cluster.leader();

@@ -123,7 +123,9 @@ test.each(KINDS)(
 
 test("store rule 181: a subscriber that falls behind gets a gap, and then the newer messages @slow", async () => {
   const world = await World.start({}, () => ({ watchHistoryBytes: 2 ** 20 }));
-  onTestFinished(async () => void (await world.stop()));
+  onTestFinished(async () => {
+    await world.stop();
+  });
   const { clock } = world.cluster;
   const db = world.client((await world.cluster.leader()).id);
   const channel = db.channel("busy");

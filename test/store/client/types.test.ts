@@ -46,6 +46,7 @@ test("store rule 172: a type compiles only if it comes back as it is", () => {
     message: string;
   }>();
   plain<{ id: string & { __brand: "id" }; readonly [BRAND]: () => void }>();
+  // oxlint-disable-next-line no-unnecessary-type-assertion -- The test needs the type `boolean`.
   plain({ tuple: [1, "a"] as const, bytes: Uint8Array.of(1), flag: true as boolean });
   // @ts-expect-error A Buffer comes back as a Uint8Array.
   plain<Buffer | null>();

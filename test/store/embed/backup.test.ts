@@ -41,7 +41,9 @@ const failing = async (stream: Readable) => {
   await buffer(stream);
   throw new Error("the upload has failed");
 };
-const partial = async (stream: Readable) => void (await once(stream, "readable"));
+const partial = async (stream: Readable) => {
+  await once(stream, "readable");
+};
 const leaving = async (stream: Readable) => {
   for await (const _ of stream) break;
 };

@@ -304,7 +304,9 @@ test.each([
       outcome: "rejected",
     });
 
-    const backup = db.backup(async (stream) => void (await buffer(stream)));
+    const backup = db.backup(async (stream) => {
+      await buffer(stream);
+    });
     await expect(backup).rejects.toMatchObject({ code: "RAFT_STATE_DAMAGED" });
     expect(await db.get("key-1301")).toMatchObject({ value: "value-1301" });
     for (let n = 0; n < 30; n += 1) await db.put("later", n);

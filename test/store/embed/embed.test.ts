@@ -180,7 +180,9 @@ describe("options (embedding rule 15)", () => {
     const { address } = await db.member.status();
     const client = connect({ endpoints: [address], tls: certificate("client") });
     const stranger = connect({ endpoints: [address], timeoutMs: 200 });
-    onTestFinished(async () => void (await Promise.all([client.close(), stranger.close()])));
+    onTestFinished(async () => {
+      await Promise.all([client.close(), stranger.close()]);
+    });
 
     expect(await client.get("key")).toMatchObject({ value: 1 });
     await expect(stranger.get("key")).rejects.toThrow(address);

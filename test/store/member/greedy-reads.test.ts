@@ -135,7 +135,9 @@ describe("a module that reads much", () => {
   async function start() {
     const store = { modules: [greedy], commandTimeoutMs: 60_000 };
     const world = await World.start({}, () => store);
-    onTestFinished(async () => void (await world.stop()));
+    onTestFinished(async () => {
+      await world.stop();
+    });
     const [client, { clock }] = [world.client("n1"), world.cluster];
     const put = (key: string, value: string) =>
       clock.settle(client.put(`greedy/values/${key}`, value));
@@ -192,7 +194,9 @@ describe.each(["key", "index"] as const)("a query that scans by %s and stops ear
 
   test("store rule 120: only the rows that the query has used count for its 16 MiB @slow", async () => {
     const world = await World.start({}, () => ({ modules: [peeking], commandTimeoutMs: 60_000 }));
-    onTestFinished(async () => void (await world.stop()));
+    onTestFinished(async () => {
+      await world.stop();
+    });
     const [client, { clock }] = [world.client("n1"), world.cluster];
     await clock.settle(client.waitForRelease());
     const rows = client.table(peeking, "rows");
@@ -215,7 +219,9 @@ test("store rule 119: a module can still read ranges after the process was pause
     queries: { count: async ({ values }) => (await values.range()).entries.length },
   });
   const world = await World.start({}, () => ({ modules: [counter], commandTimeoutMs: 50 }));
-  onTestFinished(async () => void (await world.stop()));
+  onTestFinished(async () => {
+    await world.stop();
+  });
   const [module, { clock }] = [world.client("n1").use(counter), world.cluster];
   const range = vi.spyOn(View.prototype, "range");
   onTestFinished(() => range.mockRestore());

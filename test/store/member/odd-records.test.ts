@@ -58,7 +58,7 @@ describe.each(ODD_TEXTS)("store rule 105: a stored text that %s", (_, json) => {
     await world.members.execute((moment) => world.members.store.jobs.operate(odd, moment));
     await world.enqueue("good");
 
-    world.work((job) => void job.data);
+    world.work((job) => void Reflect.get(job, "data"));
     await world.clock.advance(100);
 
     expect(world.events).toContain("done good 1");

@@ -35,7 +35,9 @@ test("a page by key or by index tells its table how many records it needs", asyn
     modules: [people],
     tables: spied(memoryTables()),
   }));
-  onTestFinished(async () => void (await world.stop()));
+  onTestFinished(async () => {
+    await world.stop();
+  });
   const [client, { clock }] = [world.client("n1"), world.cluster];
   await clock.settle(client.waitForRelease());
   const [users, { byKey, byAge }] = [client.table(people, "users"), client.use(people)];

@@ -38,7 +38,9 @@ async function start({ spanProcessors = [], ...config }: TracerProviderOptions =
   const open = new Set<unknown>();
   const recorder = {
     onStart: (span: unknown) => void open.add(span),
-    onEnd: (span: ReadableSpan) => void (open.delete(span) && spans.push(span)),
+    onEnd: (span: ReadableSpan) => {
+      if (open.delete(span)) spans.push(span);
+    },
     forceFlush: idle,
     shutdown: idle,
   };

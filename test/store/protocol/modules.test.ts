@@ -26,7 +26,7 @@ const seats = defineModule("seats", {
       // @ts-expect-error A map is not plain data.
       enqueue("mail", { at: new Map() });
       // @ts-expect-error Commands read single keys only.
-      void holds.range;
+      void holds.range({});
     },
   },
   queries: {

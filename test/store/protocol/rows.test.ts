@@ -62,7 +62,9 @@ async function start(schema: unknown) {
     commands: {
       change: ({ orders }) => orders.set("1", changed(orders.get("1"))),
       changeByUser: ({ orders }) => orders.set("1", changed(orders.byUser.get("ann")?.value)),
-      remove: ({ orders }) => void (orders.has("1") && orders.delete("1")),
+      remove: ({ orders }) => {
+        if (orders.has("1")) orders.delete("1");
+      },
     },
     queries: {
       all: async ({ orders }) =>

@@ -77,7 +77,9 @@ test("a measurement does not read a large write buffer to its end", async () => 
     start: "b/",
     end: "b0",
     sizeOf: ({ length }) => length,
-    pause: async () => void (await mock.results[0]?.value),
+    pause: async () => {
+      await mock.results[0]?.value;
+    },
   });
 
   expect([Math.round(rows / 1000), isEstimate]).toEqual([5, true]);

@@ -35,7 +35,9 @@ async function services() {
   const killAll = () => Promise.all([...running.values()].map(kill));
   const startAll = () => Promise.all(IDS.map(start));
   const db = connect({ endpoints: endpointsFrom(port), timeoutMs: LONG_TIMEOUT.timeout });
-  onTestFinished(async () => void (await Promise.all([db.close(), killAll()])));
+  onTestFinished(async () => {
+    await Promise.all([db.close(), killAll()]);
+  });
   await startAll();
   return { db, running, killAll, startAll };
 }

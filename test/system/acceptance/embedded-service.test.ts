@@ -156,7 +156,9 @@ async function pm2For(service: Service, environment: Environment) {
     const options = { cwd: service.project.folder, env };
     return (await run(join(home, "node_modules/.bin/pm2"), args, options)).stdout;
   };
-  onTestFinished(async () => void (await pm2("kill")));
+  onTestFinished(async () => {
+    await pm2("kill");
+  });
   return pm2;
 }
 

@@ -43,7 +43,9 @@ test("store rule 118: large requests queue, and cause neither failures nor elect
       cwd,
       execArgv: [],
     });
-    onTestFinished(async () => void (member.kill("SIGKILL") && (await once(member, "exit"))));
+    onTestFinished(async () => {
+      if (member.kill("SIGKILL")) await once(member, "exit");
+    });
   }
   const endpoints = [1, 2, 3].map(addressOf);
   const db = connect(endpoints);

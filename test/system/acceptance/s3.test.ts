@@ -67,7 +67,10 @@ async function startServer(): Promise<string> {
   const server = spawn("weed", [...args, "-s3.config=s3.json"], { cwd: folder, stdio: "ignore" });
   await once(server, "spawn");
   const ended = once(server, "close");
-  onTestFinished(async () => void (server.kill("SIGKILL"), await ended));
+  onTestFinished(async () => {
+    server.kill("SIGKILL");
+    await ended;
+  });
   const url = `http://127.0.0.1:${base + 3}`;
   const put = async (path: string, body?: string) =>
     (await fetch(`${url}/${path}`, { method: "PUT", body: body ?? null })).status;

@@ -55,7 +55,9 @@ export function serve(db, signal) {
     );
   });
   if (has("web")) return [];
-  const charge = async (key) => void (await db.increment(`cards/${key}`));
+  const charge = async (key) => {
+    await db.increment(`cards/${key}`);
+  };
   const purchase = workflow(async (key, flow) => {
     if (!has("child") || (has("ran") && flow.ran("charge", { insteadOf: "pay" })))
       await flow.step("charge", () => charge(key));

@@ -100,7 +100,9 @@ test.for(["lease", "linearizable"])(
         total.stale.push(...stale);
       });
     const services = [0, 1, 2].map(launch);
-    onTestFinished(async () => void (await Promise.all(services.map(kill))));
+    onTestFinished(async () => {
+      await Promise.all(services.map(kill));
+    });
     const untilAllRead = () => Promise.all(services.map(untilItReads));
 
     let faults = 0;

@@ -40,7 +40,9 @@ const WAYS: Record<string, (hosts: Hosts, path: string) => Promise<() => Promise
   async "a rescue from a copy"(hosts, path) {
     const folder = hosts.folder("n1");
     await hosts.member("n1").frozen(() => cpSync(folder, path, { recursive: true }));
-    return async () => void (await comeBack(hosts, "n1", "--data", path, "--copies"));
+    return async () => {
+      await comeBack(hosts, "n1", "--data", path, "--copies");
+    };
   },
 };
 

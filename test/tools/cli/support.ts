@@ -226,9 +226,9 @@ const started: Member[] = [];
 export function startMember(...args: readonly string[]): Member {
   const member = new Member(...args);
   started.push(member);
-  onTestFinished(
-    async () => void (await Promise.all(started.splice(0).map((each) => each.stop()))),
-  );
+  onTestFinished(async () => {
+    await Promise.all(started.splice(0).map((each) => each.stop()));
+  });
   return member;
 }
 

@@ -26,7 +26,10 @@ async function setUp() {
   const now = clock.now.bind(clock);
   clock.now = () => now() + busyMs;
   const metrics = new Metrics();
-  onTestFinished(async () => (metrics.stop(), void (await world.stop())));
+  onTestFinished(async () => {
+    metrics.stop();
+    await world.stop();
+  });
   const leader = await world.cluster.leader();
   const db = world.client(leader.id);
   await clock.settle(db.use(shop).add("ann", "a"));

@@ -62,7 +62,8 @@ export class StepList {
     if (entry.kind === "signal") return;
     if (entry.kind === "outcome") {
       const child = this.#steps.get(keyOf({ kind: "child", name: entry.name }));
-      return void (child && (child.lastAt = dateOf(date)));
+      if (child) child.lastAt = dateOf(date);
+      return;
     }
     const { kind, name, type, tookMs = 0, error } = entry;
     const [startedAt, lastAt] = [dateOf(Math.max(0, date - tookMs)), dateOf(date)];

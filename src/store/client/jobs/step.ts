@@ -242,7 +242,9 @@ export class StepAttempt implements StepContext {
         this.abort(timeoutError(timeoutMs));
       });
       // After an abort of the job, the worker limits the wait, and no timer may keep the process alive.
-      this.#onAbort = () => void (this.#job.isAborted && timer.cancel());
+      this.#onAbort = () => {
+        if (this.#job.isAborted) timer.cancel();
+      };
       void running.then((outcome) => {
         timer.cancel();
         resolve(outcome);

@@ -221,11 +221,7 @@ export async function askMember(
 }
 
 /** Asks an endpoint for its status. Does not retry, because the result should show the current situation. */
-export async function ask(
-  endpoint: string,
-  timeoutMs: number,
-  credentials: Credentials,
-): Promise<Report> {
+async function ask(endpoint: string, timeoutMs: number, credentials: Credentials): Promise<Report> {
   return await withMember(endpoint, timeoutMs, credentials, (member) =>
     member.status().then(
       (answer) => ({ endpoint, status: answer }),
@@ -296,7 +292,7 @@ function lateText(late: readonly TwoPhaseInfo[]): string {
 }
 
 /** Converts the answer to plain data. */
-export function toJson(reply: Report): unknown {
+function toJson(reply: Report): unknown {
   const { endpoint } = reply;
   if ("error" in reply) {
     const { code } = reply.error;

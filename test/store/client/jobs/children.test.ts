@@ -145,7 +145,7 @@ describe("children", () => {
       const child = flow.child("square", squares, 7, { priority: "high" });
       expectTypeOf(child).toEqualTypeOf<Promise<number>>();
       // @ts-expect-error The queue takes numbers.
-      void (() => flow.child("square", squares, "7"));
+      expectTypeOf(() => flow.child("square", squares, "7")).toBeFunction();
       for (const _ of [1, 2, 3]) await flow.sleep("rest", 100);
       return child;
     });

@@ -84,7 +84,9 @@ const careless = defineModule("careless", {
 async function start(commandTimeoutMs = 150): Promise<ModuleClient<typeof careless>> {
   blocks = [];
   world = await World.start({}, () => ({ modules: [careless], commandTimeoutMs }));
-  onTestFinished(async () => void (await world.stop()));
+  onTestFinished(async () => {
+    await world.stop();
+  });
   const client = world.client((await world.cluster.leader()).id);
   await done(client.put("careless/counts/other", 1));
   return client.use(careless);

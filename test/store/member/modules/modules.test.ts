@@ -71,7 +71,9 @@ const shop = defineModule("shop", {
 });
 
 let world: World;
-afterEach(async () => void (await world.stop()));
+afterEach(async () => {
+  await world.stop();
+});
 
 async function start(
   store: (id: string) => StoreOptions = () => ({ modules: [shop] }),

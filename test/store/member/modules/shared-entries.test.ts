@@ -46,7 +46,9 @@ const shop = defineModule("shop", {
 });
 
 let world: World;
-afterEach(async () => void (await world.stop()));
+afterEach(async () => {
+  await world.stop();
+});
 
 async function start(options: Parameters<typeof World.start>[0] = {}): Promise<Client> {
   // A busy host would exceed the default limit, and an interrupted command runs again.

@@ -177,10 +177,9 @@ test("store rule 337: an export leaves out the jobs behind a skipped one, and sa
   const [runs, pay, stop] = [from.db.queue("runs"), from.db.queue("pay"), new AbortController()];
   for (const id of ["a", "b"]) await pay.enqueue(1, { id, key: "ann" });
   const working = runs.work(
-    workflow(
-      async (id, flow) =>
-        void (await flow.child("pay", "pay", 1, { id: id as string, key: "ann" })),
-    ),
+    workflow(async (id, flow) => {
+      await flow.child("pay", "pay", 1, { id: id as string, key: "ann" });
+    }),
     { signal: stop.signal },
   );
   for (const id of ["c", "d"]) {

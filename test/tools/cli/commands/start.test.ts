@@ -137,7 +137,9 @@ test("quorate start restarts a member after a signal, also while another one is 
   const program = new Program("start", "--members", "2", "--verbose", ...place, ...TIMING);
   const [early, slow] = [await program.member("n1"), await program.member("n2")];
   process.kill(slow, "SIGSTOP");
-  onTestFinished(() => void (isRunning(slow) && process.kill(slow, "SIGKILL")));
+  onTestFinished(() => {
+    if (isRunning(slow)) process.kill(slow, "SIGKILL");
+  });
   // This line shows that the program knows already that n1 listens.
   await program.shows(/n1 does not belong to a cluster yet: .* no answer yet from n2/);
   process.kill(early, "SIGKILL");
@@ -172,7 +174,9 @@ test("Ctrl-C stops a member that does not finish its start", async ({ skip }) =>
   const program = new Program("start", "--members", "1", ...place);
   const slow = await program.member("n1");
   process.kill(slow, "SIGSTOP");
-  onTestFinished(() => void (isRunning(slow) && process.kill(slow, "SIGKILL")));
+  onTestFinished(() => {
+    if (isRunning(slow)) process.kill(slow, "SIGKILL");
+  });
   program.signal("SIGINT");
 
   expect(await program.ended).toEqual({ code: 0, stdout: "", stderr: "" });

@@ -241,7 +241,10 @@ function write(each: Visit, way?: (typeof WRITES)[number]): Promise<Step> {
 async function read(each: Visit, expired?: string): Promise<void> {
   const { rng, program, module, table, options, clock } = each;
   const way = each.pick("reads", READS);
-  if (way === "cache") return void (await attempt(each, "read the cache", () => readCache(each)));
+  if (way === "cache") {
+    await attempt(each, "read the cache", () => readCache(each));
+    return;
+  }
   const client = (way.endsWith("service") ? each.embedded() : undefined) ?? each.store;
   const isDirect = way.startsWith("table");
   const others = listOf(rng.below(3), () => questionOf(rng.pick(program.tables), rng));
@@ -254,7 +257,10 @@ async function read(each: Visit, expired?: string): Promise<void> {
     return { build: each.build, answers: [await ask(rows, question, options)] };
   };
   let next: Question | undefined = questionOf(table, rng, expired === undefined ? undefined : true);
-  if (isDirect && !next.name && !next.range) return void (await get(each, client));
+  if (isDirect && !next.name && !next.range) {
+    await get(each, client);
+    return;
+  }
   // The cursor of a failed row has its old values, which the caller does not see. These are the rows that a cursor can stand for.
   let cursors: (Entry | undefined)[] = [undefined];
   for (let pages = 0; next !== undefined && cursors.length > 0 && pages < 4; pages += 1) {
