@@ -312,8 +312,10 @@ function needsRescue(
       : node.state.lastApplied >= index) &&
     ghost.configuration?.voters.some(({ id }) => id === ghost.viewOn(disk.durable)?.id) === true;
   const damaged = processes.find(({ incarnation }) => incarnation?.hasReadRot === true);
+  const lacksState = ({ hasLostState, node }: SimProcess): boolean =>
+    hasLostState && (node === undefined || node.state.lastApplied < node.state.log.compacted.index);
   const isSecondGone =
-    messages.rotten.size > 1 || processes.some((each) => each.hasLostState && each !== damaged);
+    messages.rotten.size > 1 || processes.some((each) => each !== damaged && lacksState(each));
   return damaged !== undefined && isSecondGone && !processes.some(isWhole);
 }
 

@@ -77,7 +77,7 @@ function roomAfter(value: unknown, room: number, depth: number): number {
   if (typeof value === "string") return room - 1 - value.length;
   if (typeof value === "number") return room - (value % 1 !== 0 ? 9 : value > 255 ? 3 : 1);
   if (!isObject(value)) return room - 1;
-  // Refuse typed arrays with wider items. msgpackr 2.1.3 writes one byte per item, and leaves bytes of earlier results in the rest.
+  // Refuse typed arrays with wider items. They would come back as bytes.
   if (ArrayBuffer.isView(value))
     return value["length"] === value.byteLength ? room - 1 - value.byteLength : -Infinity;
   if (depth === MAX_DATA_DEPTH) return -Infinity;

@@ -20,7 +20,7 @@ const MIB = 2 ** 20;
  */
 const DEFAULT_BYTES = 1000 * MIB;
 
-/** Size of the young generation in MiB, which is a quarter of V8's default. */
+/** Size of the young generation in MiB. V8's default is 96 on a host with 4 GiB or more. */
 const YOUNG_MIB = 24;
 
 /** Minimum time between two warnings in milliseconds. */

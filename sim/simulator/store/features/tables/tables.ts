@@ -24,8 +24,10 @@ import {
   isRow,
   KEYS,
   listOf,
+  migrated,
   MODULE,
   Program,
+  programOf,
   type Build,
   type Table,
 } from "./program.ts";
@@ -35,7 +37,7 @@ import { gives, isOutdated, propertyOf, rowsFor, rowsOf, TableChecks } from "./t
 const PROLONGED = "a";
 
 /** Finds the key in a finding about a unique index. */
-const DUPLICATE = /change or delete it \("([^"]+)"/g;
+const DUPLICATE = /in the unique index \S+: change or delete it \("([^"]+)"/g;
 
 /** Each seed leaves out some of these calls, and some ways to write and to read. */
 const CALLS = { command, put, race, write, read, enqueue, carry, list };
@@ -391,11 +393,11 @@ async function complete(process: Process): Promise<Step> {
     const all = await store.listIndexes();
     const releases = await store.listReleases();
     const instances = releases.flatMap((each) => each.instances);
-    // Without a ready instance no call runs. So this follows the advice of the findings, and deletes the rows that they name.
+    // Without a ready instance no call runs. So this follows the advice of the findings, and deletes the rows that are rightly named.
     if (instances.every(({ state }) => state !== "ready")) {
       const text = instances.flatMap(({ findings }) => findings).join();
       const named = new Set(Array.from(text.matchAll(DUPLICATE), ([, key = ""]) => key));
-      for (const key of named) await store.delete(key);
+      for (const key of named) if (await hasTwin(process, key)) await store.delete(key);
       if (named.size > 0) return instances;
     }
     const added = releases
@@ -417,6 +419,24 @@ async function complete(process: Process): Promise<Step> {
     if (clock.now() > deadline)
       return broken("indexes-get-ready", `still finds ${JSON.stringify(left)}`);
   }
+}
+
+/** Whether another row has the same values in a unique index, before or after the migrations. */
+async function hasTwin({ schedule, store }: Process, key: string): Promise<boolean> {
+  const table = programOf(schedule)?.tables.find(({ prefix }) => key.startsWith(prefix));
+  if (table === undefined) return false;
+  const { entries } = await store.range({ prefix: table.prefix });
+  const own = entries.find((each) => each.key === key);
+  const uniques = table.indexes.filter(({ kind }) => kind === "unique");
+  return uniques.some((index) =>
+    [table.first, table.migrations.length].some((level) => {
+      const valuesOf = (row: unknown) => valuesIn(index, migrated(table, row, level));
+      const values = valuesOf(own?.value);
+      return entries.some(
+        (each) => each !== own && values && deepEqual(valuesOf(each.value), values),
+      );
+    }),
+  );
 }
 
 function questionOf(own: Table, rng: Rng, isRange = rng.chance(600_000)): Question {
