@@ -1,5 +1,5 @@
 // Uploads backups to S3, and keeps the last ones. It needs @aws-sdk/client-s3 and @aws-sdk/lib-storage.
-// docs/guides/backups.md explains it. A JavaScript project can import this file as it is from Node 22.18 on.
+// docs/guides/backups.md explains it. A JavaScript project can import this file as it is.
 //
 //   const s3 = s3Client({ region: "eu-central-1" });
 //   void db.cron("backup", "0 3 * * *", () => backUp(db, s3, "shop-backups"));

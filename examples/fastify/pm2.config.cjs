@@ -5,7 +5,6 @@ module.exports = {
     name: "seats",
     script: `${__dirname}/server.ts`,
     interpreter: "node",
-    node_args: "--import tsx",    // not needed for compiled JavaScript
     exec_mode: "cluster",
     instances: 3,
     wait_ready: true,             // an old process stops only after its replacement has sent "ready" ...

@@ -1,9 +1,9 @@
 import { serve } from "@hono/node-server";
 import { Hono } from "hono";
 import { embed } from "quorate";
-import { mail, seats } from "./shop.js";
+import { mail, seats } from "./shop.ts";
 
-const db = await embed({ modules: new URL("./shop.js", import.meta.url) });
+const db = await embed({ modules: new URL("./shop.ts", import.meta.url) });
 void db.queue(mail).work(({ data }) => console.log(`mail to ${data.user}: ${data.seat} is yours`));
 void db.cron("report", "0 7 * * *", () => console.log("daily report"));
 

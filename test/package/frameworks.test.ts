@@ -5,7 +5,6 @@
 
 /* oxlint-disable vitest/expect-expect -- `expectFreshCode` and `expectWorkingBuild` have the assertions. */
 
-import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { randomUUID } from "node:crypto";
 import {
@@ -28,7 +27,6 @@ import { IDS, memberEnvironment, Project, ROOT, Running } from "../support/examp
 import type { Environment } from "../support/example.ts";
 import { guideText } from "../support/guides.ts";
 
-const [OLDEST, NEWEST] = ["20.19.0", "26.15.1"];
 const WAIT = { timeout: 90_000, interval: 200 };
 
 /** The files of an example, and how to use it. */
@@ -38,8 +36,8 @@ interface Recipe {
   /** The file of the module, and the one with the worker and the cron job. */
   readonly shop: string;
   readonly workers: string;
-  /** The extension of a file that `shop` imports, in the import and on the disk. */
-  readonly extensions: readonly [string, string];
+  /** The extension with which `shop` imports another TypeScript file. */
+  readonly importExtension: string;
 }
 
 interface Framework extends Recipe {
@@ -74,9 +72,9 @@ const EXPRESS: Framework = {
   dev: "npm run dev",
   shop: "shop.ts",
   workers: "main.ts",
-  extensions: [".js", ".ts"],
+  importExtension: ".ts",
   build: "npm run build",
-  deployed: ["dist", "node_modules", "package.json"],
+  deployed: ["main.ts", "shop.ts", "node_modules", "package.json"],
   bootstrapsCluster: false,
 };
 
@@ -85,7 +83,7 @@ const NEXT: Framework = {
   dev: "npm run dev",
   shop: "lib/shop.ts",
   workers: "lib/db.ts",
-  extensions: [".ts", ".ts"],
+  importExtension: ".ts",
   build: "npm run build",
   deployed: [".next/standalone"],
   bootstrapsCluster: true,
@@ -109,7 +107,8 @@ const FRAMEWORKS: Readonly<Record<string, Framework>> = {
     example: "nestjs",
     shop: "src/shop.ts",
     workers: "src/db.module.ts",
-    extensions: ["", ".ts"],
+    importExtension: "",
+    deployed: ["dist", "node_modules", "package.json"],
   },
   "Next.js with Turbopack": NEXT,
   "Next.js with webpack": {
@@ -179,24 +178,17 @@ async function sh(
   return stdout + stderr;
 }
 
-/** An example from the package, with its dependencies and a version of Node. */
+/** An example from the package, with its dependencies. */
 class Service extends Project {
   #env: NodeJS.ProcessEnv = {};
 
-  static async install(example: string, version = NEWEST): Promise<Service> {
-    const node = join(scratch, version);
-    if (!existsSync(node))
-      await sh(`npm install --no-audit --prefix ${version} node@${version}`, scratch);
+  static async install(example: string): Promise<Service> {
     const service = new Service(await temporaryFolder());
     const { NODE_ENV: _, ...inherited } = process.env;
     const own = Object.entries(inherited).filter(
       ([name]) => !/^(?:VITEST|TEST$|npm_config_local_prefix)/.test(name),
     );
-    const PATH = [
-      join(service.folder, "node_modules/.bin"),
-      join(node, "node_modules/node/bin"),
-      inherited["PATH"],
-    ].join(":");
+    const PATH = [join(service.folder, "node_modules/.bin"), inherited["PATH"]].join(":");
     service.#env = {
       ...Object.fromEntries(own),
       PATH,
@@ -206,7 +198,6 @@ class Service extends Project {
     };
     cpSync(join(scratch, "package/examples", example), service.folder, { recursive: true });
     await service.sh(`npm install --no-audit ${tarball}`);
-    assert.equal(await service.sh("node --version"), `v${version}\n`);
     return service;
   }
 
@@ -259,7 +250,7 @@ async function answers(
 /** Starts the development mode, and changes the command, a file that it imports, the handler and the cron function. */
 async function expectFreshCode(
   service: Service,
-  { dev, shop, workers, extensions }: Recipe,
+  { dev, shop, workers, importExtension }: Recipe,
 ): Promise<void> {
   const port = await freePorts();
   service.edit(workers, '"0 7 * * *"', "{ everyMs: 1000 }");
@@ -269,11 +260,11 @@ async function expectFreshCode(
   await running.shows(/daily report/g, 2);
   expect(await service.sh("quorate kv range")).toContain("seats/owners/A1\tann");
 
-  const words = join(dirname(shop), `words${extensions[1]}`);
+  const words = join(dirname(shop), "words.ts");
   service.write(words, 'export const verb = "is for";\n');
   service.write(
     shop,
-    `import { verb } from "./words${extensions[0]}";\n${service.read(shop).replace("belongs to", "${verb}")}`,
+    `import { verb } from "./words${importExtension}";\n${service.read(shop).replace("belongs to", "${verb}")}`,
   );
   await answers(running, port, "bob", "A1 is for ann");
   service.edit(words, "is for", "stays with");
@@ -438,8 +429,9 @@ test("React Router prerenders a page without starting workers, and finishes a re
 
 test("the recipes of the guide share logins and rate limits between two processes", async () => {
   const service = await Service.install("hono");
+  // hono-rate-limiter does not accept Hono 5 yet.
   await service.sh(
-    "npm install --no-audit hono@4.13.28 hono-rate-limiter@0.5.4 better-auth@1.7.30",
+    "npm install --no-audit hono@4.13.29 hono-rate-limiter@0.5.4 better-auth@1.7.33",
   );
   const recipes = [...GUIDE.matchAll(/```ts\n(import [^]*?)```/g)].map(([, code]) => code).join("");
   // Each process has its own users, so only the store can tell the second one about a session.
@@ -526,21 +518,15 @@ describe.each(["turbopack", "webpack"])(
   },
 );
 
-describe.each([OLDEST, NEWEST])("the watch modes of Node %s", { timeout: 600_000 }, (version) => {
-  const compiled = {
-    example: "express",
-    shop: "dist/shop.js",
-    workers: "dist/main.js",
-    extensions: [".js", ".js"],
-  } as const;
-
-  test.each<Recipe>([
-    { ...compiled, dev: "node --watch dist/main.js" },
-    { ...compiled, dev: "nodemon dist/main.js" },
-    { ...EXPRESS, dev: "tsx watch main.ts" },
-  ])("$dev restarts the service after each change, and only then", async (recipe) => {
-    const service = await Service.install("express", version);
-    await service.sh("npm run build");
-    await expectFreshCode(service, recipe);
-  });
-});
+test.each([
+  { dev: "nodemon main.ts", watcher: "nodemon@3.1.15" },
+  { dev: "tsx watch main.ts", watcher: "tsx@4.23.18" },
+])(
+  "$dev restarts the service after each change, and only then",
+  { timeout: 600_000 },
+  async ({ dev, watcher }) => {
+    const service = await Service.install("express");
+    await service.sh(`npm install --no-audit ${watcher}`);
+    await expectFreshCode(service, { ...EXPRESS, dev });
+  },
+);

@@ -31,8 +31,8 @@ export class Project {
     writeFileSync(join(folder, "package.json"), '{ "type": "module" }');
     mkdirSync(join(folder, "node_modules"));
     symlinkSync(ROOT, join(folder, "node_modules", "quorate"), "junction");
-    for (const name of ["fastify", "tsx"])
-      symlinkSync(join(ROOT, "node_modules", name), join(folder, "node_modules", name), "junction");
+    const fastify = join("node_modules", "fastify");
+    symlinkSync(join(ROOT, fastify), join(folder, fastify), "junction");
     return new Project(folder);
   }
 
@@ -45,7 +45,7 @@ export class Project {
 
   run(file: string, environment: Environment = {}, ...args: readonly string[]): Running {
     return new Running(
-      spawn(process.execPath, ["--import", "tsx", file, ...args], {
+      spawn(process.execPath, [file, ...args], {
         cwd: this.folder,
         env: { ...process.env, ...environment },
         // It gets a process group, so that its children can be killed with it.

@@ -16,7 +16,7 @@ import { ask, IDS, memberEnvironment, Project } from "../../support/example.ts";
 import type { Environment, Running } from "../../support/example.ts";
 import { Buyers } from "./buyers.ts";
 
-const PM2 = "pm2@7.0.4";
+const PM2 = "pm2@7.1.5";
 
 vi.setConfig({ testTimeout: 240_000 });
 
