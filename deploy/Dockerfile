@@ -10,7 +10,7 @@
 #       quorate:0.4.0 node --id n1 --data /data --secret-file /etc/quorate.secret \
 #       --peers n1=10.0.0.1:7000,n2=10.0.0.2:7000,n3=10.0.0.3:7000
 
-FROM node:24-slim
+FROM node:26-slim
 COPY quorate-*.tgz /tmp/quorate.tgz
 RUN npm install --global /tmp/quorate.tgz && install --directory --owner node /data
 USER node

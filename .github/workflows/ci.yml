@@ -20,10 +20,9 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
-      # The oldest supported line of Node. `.ci/run` installs newer ones.
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: ^26.13.0
           cache: npm
       - uses: mamba-org/setup-micromamba@v3
         with:
@@ -45,7 +44,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 22
+          node-version: ^26.13.0
           cache: npm
       - run: npm ci
       - run: npm test

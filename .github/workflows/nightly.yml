@@ -22,14 +22,12 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: ^26.13.0
           cache: npm
       - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: npm ci
-      # CI runs the slow tier only with Node 24.
-      - run: npm run test:slow
       - run: npm run test:nightly
       - run: npm run test:separate -- acceptance/upgrade
       - run: .ci/nodes
@@ -47,7 +45,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: ^26.13.0
           cache: npm
       - run: npm ci
       - run: npm run ${{ matrix.script }}
@@ -76,7 +74,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: ^26.13.0
           cache: npm
       - run: npm ci
       - run: npm run sim -- --profile "$PROFILE" --seed "${SEED:-$((GITHUB_RUN_NUMBER * RUNS))}" --runs "$RUNS" --shard "$SHARD"

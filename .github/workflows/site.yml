@@ -23,7 +23,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v6
         with:
-          node-version: 20
+          node-version: ^26.13.0
           cache: npm
       - id: pages
         uses: actions/configure-pages@v5

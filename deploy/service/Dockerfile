@@ -3,7 +3,7 @@
 #
 #   docker build --tag shop:1.0.0 .
 
-FROM node:24-slim
+FROM node:26-slim
 WORKDIR /app
 COPY quorate-*.tgz quorate.tgz
 RUN npm install ./quorate.tgz && install --directory --owner node /data

@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
-# Runs Kubernetes with five kubelets in three zones on this host, without pulling an image. Needs root, Debian 12 with cgroup v1, and micromamba.
+# Runs Kubernetes with five kubelets in three zones on this host, without pulling an image. Needs root, Debian 12 with cgroup v1, micromamba,
+# and Node as nodejs.org builds it.
 #
 #   cluster.sh up FOLDER                      downloads the programs into FOLDER, and starts the cluster
 #   source FOLDER/env                         sets PATH, KUBECONFIG and BUILD_IMAGE for this cluster
@@ -13,7 +14,7 @@ set -euo pipefail
 SELF=$(realpath "$0")
 DIR=$(realpath --canonicalize-missing "${2:?usage: cluster.sh up|build|down FOLDER}")
 NODES=(1 2 3 4 5)
-BASE_IMAGE=docker.io/library/node:24-slim
+BASE_IMAGE=docker.io/library/node:26-slim
 VOLUMES_PER_NODE=30
 UNSHARE=(unshare --mount --pid --uts --ipc --cgroup --fork --kill-child --mount-proc)
 export PATH=$DIR/conda/bin:$PATH:/usr/sbin:/sbin KUBECONFIG=$DIR/kubeconfig
@@ -57,11 +58,11 @@ download() {
   apt-get update -qq
   apt-get install -qq --download-only --no-install-recommends -o "Dir::Cache::archives=$DIR/debs/tools" \
     buildah containerd containernetworking-plugins iproute2 nftables runc
-  (cd "$DIR/debs/base" && apt-get download -qq libc6 libgcc-s1 dash coreutils tar libselinux1 libacl1 libattr1 libpcre2-8-0 libgmp10)
+  (cd "$DIR/debs/base" && apt-get download -qq libc6 libgcc-s1 dash coreutils tar libselinux1 libacl1 libattr1 libpcre2-8-0 libgmp10 \
+    libstdc++6 libatomic1)
   mkdir -p "$DIR"/tools/{usr,etc}
   for part in tools base; do find "$DIR/debs/$part" -name '*.deb' -exec dpkg --extract {} "$DIR/$part" \;; done
   micromamba create --quiet --yes --prefix "$DIR/conda" --channel conda-forge kubernetes-server=1.34.3 kubernetes-client=1.34.3 coredns etcd
-  micromamba create --quiet --yes --prefix "$DIR/base/usr/local" --channel conda-forge nodejs=24
 }
 
 configure() {
@@ -123,8 +124,13 @@ END
 
 # Builds a stand-in for the official image of Node. It also serves as the sandbox of each pod.
 build_base_image() {
-  local root=$DIR/base container
-  rm -rf "$root"/usr/{,local/}share "$root/usr/local/include"
+  local root=$DIR/base container name
+  rm -rf "$root/usr/share"
+  # The image gets the Node and the npm of this host.
+  install -D "$(node --print process.execPath)" "$root/usr/local/bin/node"
+  mkdir -p "$root/usr/local/lib/node_modules"
+  cp -r "$(dirname "$(realpath "$(command -v npm)")")/.." "$root/usr/local/lib/node_modules/npm"
+  for name in npm npx; do ln -s "../lib/node_modules/npm/bin/$name-cli.js" "$root/usr/local/bin/$name"; done
   mkdir -p "$root"/{root,home/node} && install --directory --mode 1777 "$root/tmp"
   ln -sf dash "$root/bin/sh"
   printf 'root:x:0:0::/root:/bin/sh\nnode:x:1000:1000::/home/node:/bin/sh\n' >"$root/etc/passwd"
