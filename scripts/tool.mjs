@@ -5,6 +5,7 @@ import { spawn } from "node:child_process";
 /** The real instances get namespaces of their own, so they leave the host unchanged. */
 const ISOLATED = "unshare --net --mount node test/system/deployments";
 const NOT_ACCEPTANCE = "**/{large-values.test.ts,memory.test.ts,s3.test.ts,upgrade/**}";
+/** TypeDoc does not accept TypeScript 7 yet. */
 const TYPEDOC = ["typedoc@0.28.20", "typedoc-plugin-missing-exports@4.1.4", "typescript@6.0.3"];
 
 /** The purpose and the command of each tool. No word of a command contains a space. */

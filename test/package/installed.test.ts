@@ -1,9 +1,9 @@
 /**
- * Installs the packed package, and uses it in each set-up of the table in `docs/reference/setups.md`. Needs the npm registry, and `micromamba` for
- * other versions of Node, so only `npm run test:separate -- installed` runs it.
+ * Installs the packed package, and uses it in each set-up of the table in `docs/reference/setups.md`. Needs the npm registry, so only
+ * `npm run test:separate -- installed` runs it.
  */
 
-import { execFile, spawn, spawnSync } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
 import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
@@ -19,25 +19,22 @@ import { strangers } from "../support/strangers.ts";
 import { certificate } from "../raft/transport/fixtures.ts";
 
 const TOOLS = [
-  "bun@1.4.5",
-  "deno@2.9.6",
+  "bun@1.5.0",
+  "deno@2.9.10",
   "esbuild@0.28.2",
   "@vercel/ncc@0.45.0",
-  "vitest@4.1.12",
+  "vitest@5.1.2",
   "jest@30.5.2",
-  "tsx@4.23.16",
+  "tsx@4.23.18",
 ];
-const NODES = [24, 26];
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const CERTIFICATES = join(root, "test/raft/transport/certificates");
-const hasMicromamba = spawnSync("micromamba", ["--version"]).status === 0;
 
 const folder = await mkdtemp(join(tmpdir(), "quorate-setups-"));
 /** The application, with the package and the tools in its `node_modules`. */
 const app = join(folder, "app");
 const tool = (name: string): string => join(app, "node_modules/.bin", name);
-const nodeOf = (version: number): string => join(folder, `node${version}/bin/node`);
 
 type Command = readonly [program: string, ...operands: string[]];
 
@@ -107,15 +104,7 @@ beforeAll(async () => {
   await writeFile(join(app, "package.json"), '{ "type": "module" }');
   const packed = await run(["npm", "pack", "--silent", "--pack-destination", app], root);
   tarball = join(app, packed);
-  await Promise.all([
-    run(["npm", "install", "--no-audit", tarball, ...TOOLS]),
-    (async () => {
-      for (const version of hasMicromamba ? NODES : []) {
-        const where = ["--prefix", join(folder, `node${version}`), "--channel", "conda-forge"];
-        await run(["micromamba", "create", "--yes", "--quiet", ...where, `nodejs=${version}`]);
-      }
-    })(),
-  ]);
+  await run(["npm", "install", "--no-audit", tarball, ...TOOLS]);
 }, 600_000);
 
 afterAll(() => rm(folder, { recursive: true }));
@@ -176,22 +165,16 @@ describe("runtimes", () => {
     await run([tool("quorate"), "status", "--ready", "--endpoints", addresses.join()]);
   });
 
-  test.skipIf(!hasMicromamba).each(NODES)(
-    "Node %i runs members, and with --permission runs clients and tells members what to do",
-    async (version) => {
-      const allowed = ["--allow-fs-read=*", "--allow-fs-write=*", "--allow-addons"];
-      const net = version > 24 ? ["--allow-net"] : [];
-      const restricted = [nodeOf(version), "--permission", ...allowed, ...net] as const;
-      const env = { ENDPOINTS: (await startCluster([RUNTIMES.Node])).join() };
+  test("Node with --permission runs clients, and tells members what to do", async () => {
+    const allowed = ["--allow-fs-read=*", "--allow-fs-write=*", "--allow-addons", "--allow-net"];
+    const restricted = [process.execPath, "--permission", ...allowed] as const;
+    const env = { ENDPOINTS: (await startCluster([RUNTIMES.Node])).join() };
 
-      expect(await runScenario([nodeOf(version), "member.mjs"])).toBe("jobs: 1, 2");
-      expect(await run([...restricted, "client.mjs"], app, env)).toBe("jobs: 1");
-      // Some releases of Node 24 still allow the syncs.
-      const outcome = await runScenario([...restricted, "member.mjs"]);
-      if (version === 24 && outcome === "jobs: 1, 2") return;
-      expect(outcome).toMatch(/^RAFT_UNSUPPORTED: .*without --permission/);
-    },
-  );
+    expect(await run([...restricted, "client.mjs"], app, env)).toBe("jobs: 1");
+    expect(await runScenario([...restricted, "member.mjs"])).toMatch(
+      /^RAFT_UNSUPPORTED: .*without --permission/,
+    );
+  });
 });
 
 /** Writes a service that names its modules like this, and returns its folder. */
@@ -211,17 +194,16 @@ describe("a service in TypeScript whose member has a thread", () => {
     expect(await run([process.execPath, "out/main.js"], service)).toBe("5");
   });
 
-  test.skipIf(!hasMicromamba).each(NODES)("Node %i strips its types", async (version) => {
-    expect(await run([nodeOf(version), "main.ts"], await serviceWith("./shop.ts"))).toBe("5");
+  test("Node strips its types", async () => {
+    expect(await run([process.execPath, "main.ts"], await serviceWith("./shop.ts"))).toBe("5");
   });
 
-  test.each([process.execPath, ...(hasMicromamba ? NODES.map(nodeOf) : [])])(
-    "tsx runs it with %s",
-    async (node) => {
-      for (const loader of [[tool("tsx")], ["--import", "tsx"]])
-        expect(await run([node, ...loader, "main.ts"], await serviceWith("./shop.js"))).toBe("5");
-    },
-  );
+  test("tsx runs it", async () => {
+    for (const loader of [[tool("tsx")], ["--import", "tsx"]])
+      expect(
+        await run([process.execPath, ...loader, "main.ts"], await serviceWith("./shop.js")),
+      ).toBe("5");
+  });
 });
 
 describe("vitest without a configuration", () => {

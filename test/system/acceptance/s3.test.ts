@@ -16,7 +16,7 @@ import type { Embedded } from "../../../src/index.ts";
 import { start } from "../../store/embed/members.ts";
 import { freePorts, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 
-const PACKAGES = ["@aws-sdk/client-s3@3.1194.0", "@aws-sdk/lib-storage@3.1193.0"];
+const PACKAGES = ["@aws-sdk/client-s3@3.1203.0", "@aws-sdk/lib-storage@3.1203.0"];
 const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 const BUCKET = "backups";
 
