@@ -1,4 +1,4 @@
-/** Runs the packed package with Node for Windows under Wine. Needs Linux on x64, micromamba and the npm registry: `npm run test:separate -- system/windows`. */
+/** Runs the packed package with Node for Windows under Wine. Needs Linux on x64 and the npm registry: `npm run test:separate -- system/windows`. */
 
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
