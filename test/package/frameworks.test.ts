@@ -519,7 +519,7 @@ describe.each(["turbopack", "webpack"])(
 );
 
 test.each([
-  { dev: "nodemon main.ts", watcher: "nodemon@3.1.15" },
+  { dev: "nodemon --ext ts --exec node main.ts", watcher: "nodemon@3.1.15" },
   { dev: "tsx watch main.ts", watcher: "tsx@4.23.18" },
 ])(
   "$dev restarts the service after each change, and only then",
