@@ -1,10 +1,10 @@
 /**
  * Installs the packed package into `examples/sqlite`, and runs a script of that example: `test`, or the one that the argument names.
- * The example keeps its `node_modules`, because better-sqlite3 can take minutes to compile.
+ * The example keeps its `node_modules` for the next run.
  */
 
 import { spawnSync } from "node:child_process";
-import { existsSync, mkdtempSync, readdirSync, rmSync } from "node:fs";
+import { mkdtempSync, readdirSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 
@@ -12,10 +12,6 @@ const root = join(import.meta.dirname, "..");
 const example = join(root, "examples/sqlite");
 const scratch = mkdtempSync(join(tmpdir(), "quorate-sqlite-"));
 process.on("exit", () => rmSync(scratch, { recursive: true }));
-
-// If Node came with its headers, a compiler need not download them.
-const prefix = join(process.execPath, "../..");
-if (existsSync(join(prefix, "include/node/node.h"))) process.env.npm_config_nodedir ??= prefix;
 
 function npm(cwd, ...args) {
   // On Windows, only a shell can start the command `npm`.
