@@ -312,11 +312,14 @@ function needsRescue(
       : node.state.lastApplied >= index) &&
     ghost.configuration?.voters.some(({ id }) => id === ghost.viewOn(disk.durable)?.id) === true;
   const damaged = processes.find(({ incarnation }) => incarnation?.hasReadRot === true);
-  const lacksState = ({ hasLostState, node }: SimProcess): boolean =>
-    hasLostState && (node === undefined || node.state.lastApplied < node.state.log.compacted.index);
   const isSecondGone =
     messages.rotten.size > 1 || processes.some((each) => each !== damaged && lacksState(each));
   return damaged !== undefined && isSecondGone && !processes.some(isWhole);
+}
+
+function lacksState({ hasLostState, node }: SimProcess): boolean {
+  if (!hasLostState) return false;
+  return node === undefined || node.state.lastApplied < node.state.log.compacted.index;
 }
 
 function heal(simulation: Simulation, core: readonly number[]): void {
