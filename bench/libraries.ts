@@ -63,10 +63,17 @@ export function installCommand(names: readonly Library[]): string | undefined {
 }
 
 /** Looks in the user's project first, because quorate may be installed globally or in the cache of npx. */
-function pathOf(name: Library): string | undefined {
+function pathOf(name: Library, condition = "require"): string | undefined {
+  const options = {
+    paths: [process.cwd(), PACKAGE_FOLDER],
+    conditions: new Set(["node", condition]),
+  };
   try {
-    return require.resolve(name, { paths: [process.cwd(), PACKAGE_FOLDER] });
+    return require.resolve(name, options);
   } catch (error) {
+    // connect-redis 11 only has an entry for `import`. `require` can load that file, too.
+    if (codeOf(error) === "ERR_PACKAGE_PATH_NOT_EXPORTED" && condition === "require")
+      return pathOf(name, "import");
     if (codeOf(error) === "MODULE_NOT_FOUND") return undefined;
     throw error;
   }
