@@ -86,7 +86,7 @@ function loadKoffi(): typeof koffiModule {
     const require = createRequire(import.meta.url);
     // This never runs. It names the binaries for @vercel/nft, which misses them in koffi's loader, and cannot evaluate `process.arch`.
     // Next.js follows the first form. Nitro runs the tracer without `mixedModules`, and so follows only the second one.
-    // oxlint-disable-next-line no-meaningless-void-operator
+    // oxlint-disable-next-line no-meaningless-void-operator -- The tracer must see this function, and nothing calls it.
     void (() => [
       require.resolve(`@koromix/koffi-${platform()}-${arch()}/${platform()}_${arch()}/koffi.node`),
       require.resolve(`@koromix/koffi-${platform()}-${arch()}/musl_${arch()}/koffi.node`),
