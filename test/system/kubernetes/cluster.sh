@@ -10,6 +10,7 @@
 # Nothing is installed outside of FOLDER, which also has the logs. The control plane runs in namespaces of its own, whose network has no
 # way out, and each node runs in further namespaces inside of these. The cluster does not enforce network policies.
 set -euo pipefail
+shopt -s inherit_errexit
 
 SELF=$(realpath "$0")
 DIR=$(realpath --canonicalize-missing "${2:?usage: cluster.sh up|build|down FOLDER}")
@@ -24,7 +25,7 @@ up() {
   download
   configure
   cgroups_of "quorate-$$" >"$DIR/cgroups"
-  (enter_cgroups <"$DIR/cgroups" && exec setsid "${UNSHARE[@]}" --net "$SELF" control "$DIR") &>"$DIR/control.log" </dev/null &
+  (enter_cgroups <"$DIR/cgroups" && exec setsid "${UNSHARE[@]}" --net "$SELF" run_control "$DIR") &>"$DIR/control.log" </dev/null &
   echo $! >"$DIR/pid"
   retry "$DIR/bin/kubectl" get --raw /readyz
   volumes | "$DIR/bin/kubectl" create --filename - >/dev/null
@@ -155,7 +156,7 @@ load() {
 
 # --- The first processes of the namespaces
 
-control() {
+run_control() {
   isolate control
   mount -t overlay overlay -o "lowerdir=$DIR/tools/usr:/usr" /usr
   mount -t overlay overlay -o "lowerdir=$DIR/tools/etc:/etc" /etc
@@ -175,12 +176,12 @@ control() {
     ip netns add "node-$n"
     ip link add "node-$n" master bridge up type veth peer name eth0 netns "node-$n"
     ip route add "10.78.$n.0/24" via "10.77.0.1$n"
-    (enter_cgroups < <(cgroups_of "node-$n") && exec nsenter --net="/run/netns/node-$n" "${UNSHARE[@]}" "$SELF" node "$DIR" "$n") &
+    (enter_cgroups < <(cgroups_of "node-$n") && exec nsenter --net="/run/netns/node-$n" "${UNSHARE[@]}" "$SELF" run_node "$DIR" "$n") &
   done
   wait
 }
 
-node() {
+run_node() {
   isolate "node-$1"
   ip address add "10.77.0.1$1/24" dev eth0
   ip link set eth0 up
@@ -243,6 +244,7 @@ END
 
 # Gives the new namespaces a host name, their own view of the cgroups, and empty folders for all that programs write.
 isolate() {
+  [ $$ = 1 ] || { echo "$1 would change this host, because it runs outside of its namespaces" >&2 && exit 2; }
   HERE=$DIR/$1
   hostname "$1"
   local cgroups
@@ -282,6 +284,6 @@ retry() {
 }
 
 case $1 in
-  up | down | build | control | node) "$1" "${@:3}" ;;
+  up | down | build | run_control | run_node) "$1" "${@:3}" ;;
   *) echo "unknown command: $1" >&2 && exit 2 ;;
 esac
