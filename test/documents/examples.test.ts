@@ -80,6 +80,8 @@ const compilerOptions = {
   types: ["node"],
   skipLibCheck: true,
   allowImportingTsExtensions: true,
+  // Node only removes types.
+  erasableSyntaxOnly: true,
 };
 
 /** Returns the lines that the compiler prints. */
@@ -110,6 +112,17 @@ test("all examples in the documents compile as strict TypeScript @slow", () => {
 
   // The planted mistake shows that the compiler knows the types.
   expect(errors).toEqual([expect.stringMatching(/^wrong\.md:2: error .*'Map</)]);
+});
+
+test("an example imports a block of TypeScript as .ts, because Node does not look for another extension", () => {
+  const found = documents.flatMap((document) => {
+    const text = textOf(document);
+    const names = [...text.matchAll(/^\/\/ ([\w-]+)\.ts\b/gm)].map(([, name]) => `"./${name}.js"`);
+    return names
+      .filter((name) => blocksIn(text).some(({ code }) => code.includes(name)))
+      .map((name) => `${document}: ${name}`);
+  });
+  expect(found).toEqual([]);
 });
 
 test("no example in the documents has a cast, or turns off the compiler", () => {

@@ -10,7 +10,6 @@ import type { AddressInfo } from "node:net";
 import { join, resolve } from "node:path";
 import { text } from "node:stream/consumers";
 import { promisify } from "node:util";
-import { transformSync } from "esbuild";
 import { expect, onTestFinished, test } from "vitest";
 import { temporaryFolder } from "../tools/cli/support.ts";
 
@@ -20,7 +19,6 @@ function blocksOf(name: string): string[] {
 }
 
 const programOf = (name: string): string => blocksOf(name).join("");
-const withoutTypes = (program: string): string => transformSync(program, { loader: "ts" }).code;
 
 /** Returns a new folder in the package, whose files can import it by name. */
 async function projectFolder(): Promise<string> {
@@ -30,16 +28,17 @@ async function projectFolder(): Promise<string> {
 }
 
 async function outputIn(cwd: string, program: string): Promise<string> {
-  await writeFile(join(cwd, "main.js"), withoutTypes(program));
-  return (await promisify(execFile)(process.execPath, ["main.js"], { cwd })).stdout;
+  await writeFile(join(cwd, "main.ts"), program);
+  return (await promisify(execFile)(process.execPath, ["main.ts"], { cwd })).stdout;
 }
 
 const live = programOf("replicate-live").replace("120_000", "300");
 
 function run(data: string, program: string) {
-  const code = withoutTypes(program);
   const env = { ...process.env, QUORATE_DATA: data };
-  const child = spawn(process.execPath, ["--input-type=module", "--eval", code], { env });
+  const child = spawn(process.execPath, ["--input-type=module-typescript", "--eval", program], {
+    env,
+  });
   onTestFinished(() => void child.kill("SIGKILL"));
   return child;
 }
@@ -112,7 +111,7 @@ test.each([
   ["the store", 3],
 ])("the counter with %s prints 5, and then 10", async (_, block) => {
   const [blocks, folder] = [blocksOf("choose"), await projectFolder()];
-  await writeFile(join(folder, "tables.js"), withoutTypes(blocks[2] ?? ""));
+  await writeFile(join(folder, "tables.ts"), blocks[2] ?? "");
 
   const first = await outputIn(folder, blocks[block] ?? "");
 
