@@ -13,7 +13,7 @@ const { allReady, disturb, kill, NAME, records, running, seconds, secret, shell 
 async function withRecords(hosts, work) {
   for (const host of hosts) records.add(host);
   platform.publish();
-  // dnsmasq does not say when it has read its file.
+  // dnsmasq needs a moment to read its file.
   await pause(500);
   const result = await work();
   records.clear();

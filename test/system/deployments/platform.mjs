@@ -31,7 +31,11 @@ shell(`mount --bind ${resolver} /etc/resolv.conf; mount -t tmpfs none /run; ip l
   ip link add name hub address 02:00:00:00:00:01 type bridge; ip address add 10.88.0.1/16 dev hub; ip link set hub up
   ip link add name island type bridge; ip link set island up`);
 const dnsFlags = `--no-daemon --no-resolv --no-hosts --local=/internal/ --addn-hosts=${hosts}`;
-const dns = spawn("dnsmasq", dnsFlags.split(" "), { stdio: "ignore" });
+const dns = spawn("dnsmasq", dnsFlags.split(" "), { stdio: ["ignore", "ignore", "pipe"] });
+dns.on("exit", (code, signal) => assert.fail(`dnsmasq has ended with ${signal ?? code}`));
+// SIGHUP would end dnsmasq before it has set up its signals. It logs only after that.
+await once(dns.stderr, "data");
+dns.stderr.resume();
 export const secret = randomBytes(32).toString("base64url");
 const env = { ...process.env, QUORATE_DISCOVER: NAME, QUORATE_SECRET: secret };
 
