@@ -4,11 +4,14 @@ import { plural } from "../util/plural.ts";
 import { GUARANTEES, STATES, STATES_OF_UPKEEP, type State } from "../engine/recorder.ts";
 import type { Profile } from "../schedule/schedule.ts";
 import type { SeedResult } from "./seed-run.ts";
-import { COUNTED_LIMITS } from "../schedule/limits.ts";
+import { COUNTED_LIMITS, DEFINITION_LIMITS } from "../schedule/limits.ts";
 
 /** Number of seeds after which a batch must have reached all states that its profile can reach. */
 const ENOUGH_SEEDS = 50;
-/** Number of usual seeds of the profile `default` after which a batch must have reached all limits, and the states of upkeep. */
+/**
+ * Number of usual seeds of a profile after which a batch must have reached its limits. The profile `mistakes` has those of a definition.
+ * The profile `default` has all others, and the states of upkeep.
+ */
 const ENOUGH_FOR_LIMITS = 300;
 
 /** States that a batch need not reach, by profile. */
@@ -139,8 +142,8 @@ export class BatchReport {
   readonly #lost = new Map<string, number>();
   readonly #states = new Map<string, number>(STATES.map((state) => [state, 0]));
   readonly #limits = new Map(COUNTED_LIMITS.map((name) => [name, 0]));
-  /** The part of the seeds that counts toward `ENOUGH_FOR_LIMITS`. */
-  readonly #usualShare: number;
+  /** The profiles whose seeds count toward `ENOUGH_FOR_LIMITS`, in turn. */
+  readonly #usualProfiles: readonly Profile[];
   readonly #excuses = new Map<string, number>();
   #excusedSeeds = 0;
   #seeds = 0;
@@ -151,8 +154,7 @@ export class BatchReport {
   constructor(options: BatchOptions) {
     const { runs, time, workers, profiles, nodes = Infinity } = options;
     const isUsual = (options.seconds ?? 20) >= 20 && (options.nodes ?? options.rate) === undefined;
-    this.#usualShare =
-      profiles.filter((each) => isUsual && each === "default").length / profiles.length;
+    this.#usualProfiles = isUsual ? profiles : [];
     this.#runs = runs;
     this.#workers = workers;
     this.#time = time;
@@ -191,6 +193,12 @@ export class BatchReport {
     return COUNTED_LIMITS.filter((name) => this.#limits.get(name) === 0);
   }
 
+  #hasEnough(profile: Profile): boolean {
+    const all = this.#usualProfiles;
+    const turns = all.filter((each) => each === profile).length;
+    return turns > 0 && turns * this.#seeds >= ENOUGH_FOR_LIMITS * all.length;
+  }
+
   progress(): string {
     const found = this.#bad.length === 0 ? "" : `, ${plural(this.#bad.length, "violation")}`;
     const realS = Math.round((performance.now() - this.#beginMs) / 1000);
@@ -208,10 +216,11 @@ export class BatchReport {
         : STATES.filter(
             (state) => this.#states.get(state) === 0 && !this.#optional.includes(state),
           );
-    if (this.#usualShare * this.#seeds >= ENOUGH_FOR_LIMITS) {
-      const states = STATES_OF_UPKEEP.filter((state) => this.#states.get(state) === 0);
-      unreached.push(...states, ...this.#missedLimits);
-    }
+    if (this.#hasEnough("default"))
+      unreached.push(...STATES_OF_UPKEEP.filter((state) => this.#states.get(state) === 0));
+    for (const name of this.#missedLimits)
+      if (this.#hasEnough(DEFINITION_LIMITS.includes(name) ? "mistakes" : "default"))
+        unreached.push(name);
     const violations = this.#bad.length;
     const held = this.#states.get("operationsOk") === 0 ? "empty" : "ok";
     const cpu = process.cpuUsage(this.#beginCpu);

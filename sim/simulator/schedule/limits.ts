@@ -151,6 +151,9 @@ export const COUNTED_LIMITS: readonly string[] = [
   ..."everyEntries everyBytes keepEntries keepBytes".split(" "),
 ];
 
+/** Only the state machine of a definition has these limits, and the profile `default` runs the store. */
+export const DEFINITION_LIMITS: readonly string[] = [...Object.keys(TURNS), "batchResultsLength"];
+
 /** Counts the limits at which a leader is. The core is pure, so it cannot count them itself. */
 export function countLimitsOf(state: Readonly<RaftState>): void {
   const { options, leadership, durability, log, applying, lastApplied, commitIndex } = state;

@@ -116,6 +116,16 @@ test("300 usual seeds fail if they miss a limit, and fewer only count it", () =>
   expect(verdictWithout(["rangeBytes"], { profile: "raft", runs: 300 })).toBe("ok");
 });
 
+test.each(["turnWaitMs", "batchResultsLength"])(
+  "the profile mistakes must reach %s, because the profile default runs no definition",
+  (limit) => {
+    expect(verdictWithout([limit], { profile: "default", runs: 300 })).toBe("ok");
+    expect(verdictWithout([limit], { profile: "mistakes", runs: 299 })).toBe("ok");
+    expect(verdictWithout([limit], { profile: "mistakes", runs: 300 })).toBe("unreached");
+    expect(verdictWithout(["rangeBytes"], { profile: "mistakes", runs: 300 })).toBe("ok");
+  },
+);
+
 test("only 300 usual seeds must reach the states of upkeep", () => {
   expect(verdictWithout(["slowHolders"], { profile: "default", runs: 299 })).toBe("ok");
   expect(verdictWithout(["slowHolders"], { profile: "default", runs: 300 })).toBe("unreached");
