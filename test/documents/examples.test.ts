@@ -114,14 +114,12 @@ test("all examples in the documents compile as strict TypeScript @slow", () => {
   expect(errors).toEqual([expect.stringMatching(/^wrong\.md:2: error .*'Map</)]);
 });
 
-test("an example imports a block of TypeScript as .ts, because Node does not look for another extension", () => {
-  const found = documents.flatMap((document) => {
-    const text = textOf(document);
-    const names = [...text.matchAll(/^\/\/ ([\w-]+)\.ts\b/gm)].map(([, name]) => `"./${name}.js"`);
-    return names
-      .filter((name) => blocksIn(text).some(({ code }) => code.includes(name)))
-      .map((name) => `${document}: ${name}`);
-  });
+test("no example names a file of its own as .js, because Node would not look for the .ts", () => {
+  const found = documents.flatMap((document) =>
+    blocksIn(textOf(document))
+      .filter(({ code }) => /"\.\.?\/[^"]*\.js"/.test(code))
+      .map(({ line }) => `${document}:${line}`),
+  );
   expect(found).toEqual([]);
 });
 

@@ -195,9 +195,8 @@ test("the example of the core lets a server that was cut off catch up from a sna
 });
 
 test("the guide's Unix sockets work again after a kill @slow", async () => {
-  const [, code = ""] = /```ts\n([^]*?)```/.exec(textOf("docs/guides/own-transport.md")) ?? [];
-  const program = transformSync(code, { loader: "ts" }).code;
-  const [folder, script] = [workingFolder(), "dist/unix-sockets.mjs"];
+  const [, program = ""] = /```ts\n([^]*?)```/.exec(textOf("docs/guides/own-transport.md")) ?? [];
+  const [folder, script] = [workingFolder(), "dist/unix-sockets.ts"];
   onTestFinished(() => rmSync(join(root, script)));
   writeFileSync(
     join(root, script),
@@ -229,7 +228,7 @@ test.each([
   const [, code = ""] =
     /```ts\n([^]*?)```/.exec(readFileSync(join(root, `docs/guides/${name}.md`), "utf8")) ?? [];
 
-  expect(await outputInFolder(transformSync(code, { loader: "ts" }).code)).toBe(output);
+  expect(await outputInFolder(code)).toBe(output);
 });
 
 test.each([
@@ -244,11 +243,11 @@ test.each([
       ([, code]) => code,
     );
     const [own = ""] = program.split(/^const \w+ = await /m);
-    const module = join(root, "dist/my-storage.js");
-    writeFileSync(module, transformSync(own + exported, { loader: "ts" }).code);
+    const module = join(root, "dist/storage.ts");
+    writeFileSync(module, own + exported);
     onTestFinished(() => rmSync(module));
 
-    const output = await outputInFolder(transformSync(own + suite, { loader: "ts" }).code);
+    const output = await outputInFolder(own + suite);
 
     expect(output).toMatch(/pass \d\d\n. fail 0/);
   },
@@ -258,7 +257,7 @@ test.each([
 /** Runs a program that writes data. Returns its output. */
 async function outputInFolder(program: string): Promise<string> {
   // The script is inside of the package, so that it can import the package by name.
-  const script = "dist/readme-store.mjs";
+  const script = "dist/readme-store.ts";
   writeFileSync(join(root, script), program);
   onTestFinished(() => rmSync(join(root, script)));
   return await outputOfFile(script);

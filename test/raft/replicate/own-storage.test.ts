@@ -5,7 +5,6 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
-import { transformSync } from "esbuild";
 import { expect, onTestFinished, test } from "vitest";
 import { LONG_TIMEOUT_MS, PROGRAM, temporaryFolder } from "../../tools/cli/support.ts";
 
@@ -25,8 +24,8 @@ async function project() {
     return ended;
   }
   const run = (program: string) => {
-    writeFileSync(join(cwd, "main.mjs"), transformSync(program, { loader: "ts" }).code);
-    return node("main.mjs");
+    writeFileSync(join(cwd, "main.mts"), program);
+    return node("main.mts");
   };
   return { node, run };
 }

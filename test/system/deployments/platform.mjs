@@ -32,10 +32,13 @@ shell(`mount --bind ${resolver} /etc/resolv.conf; mount -t tmpfs none /run; ip l
   ip link add name island type bridge; ip link set island up`);
 const dnsFlags = `--no-daemon --no-resolv --no-hosts --local=/internal/ --addn-hosts=${hosts}`;
 const dns = spawn("dnsmasq", dnsFlags.split(" "), { stdio: ["ignore", "ignore", "pipe"] });
-dns.on("exit", (code, signal) => assert.fail(`dnsmasq has ended with ${signal ?? code}`));
+let dnsLog = "";
+dns.stderr.on("data", (text) => (dnsLog = String(text)));
+dns.on("close", (code, signal) =>
+  assert.fail(`dnsmasq has ended with ${signal ?? code}: ${dnsLog}`),
+);
 // SIGHUP would end dnsmasq before it has set up its signals. It logs only after that.
 await once(dns.stderr, "data");
-dns.stderr.resume();
 export const secret = randomBytes(32).toString("base64url");
 const env = { ...process.env, QUORATE_DISCOVER: NAME, QUORATE_SECRET: secret };
 

@@ -35,7 +35,7 @@ up() {
 
 down() {
   [ -e "$DIR" ] || return 0
-  [ -d "$DIR/debs" ] || { echo "$DIR is not the folder of a cluster" >&2 && exit 2; }
+  [ -d "$DIR/debs" ] || { echo "$DIR is not the folder of a cluster" >&2; exit 2; }
   # After a reboot, the id can belong to another process.
   if grep --quiet --no-messages --fixed-strings "$DIR" "/proc/$(cat "$DIR/pid")/cmdline"; then kill -KILL "$(cat "$DIR/pid")"; fi
   for cgroup in $(cat "$DIR/cgroups"); do
@@ -244,7 +244,7 @@ END
 
 # Gives the new namespaces a host name, their own view of the cgroups, and empty folders for all that programs write.
 isolate() {
-  [ $$ = 1 ] || { echo "$1 would change this host, because it runs outside of its namespaces" >&2 && exit 2; }
+  [ $$ = 1 ] || { echo "$1 would change this host, because it runs outside of its namespaces" >&2; exit 2; }
   HERE=$DIR/$1
   hostname "$1"
   local cgroups
@@ -285,5 +285,5 @@ retry() {
 
 case $1 in
   up | down | build | run_control | run_node) "$1" "${@:3}" ;;
-  *) echo "unknown command: $1" >&2 && exit 2 ;;
+  *) echo "unknown command: $1" >&2; exit 2 ;;
 esac
