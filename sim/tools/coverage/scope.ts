@@ -39,6 +39,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/util/environment.ts",
     "raft/util/platform.ts",
     "raft/util/process-memory.ts",
+    "raft/util/typed-text.ts",
   ],
   "HTTP, metrics, and the clients of other software": [
     "integrations/",
@@ -96,7 +97,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/protocol/module-calls: isData; store/protocol/schedules: isData;`,
   "only real transports call it": `
     raft/client/connection: onProgress; raft/node/node: onProgress; raft/transport/messages: isBulk;
-    raft/util/address: parseAddress, formatAddress, isLoopback, wrongCluster, connectAborted;
+    raft/util/address: parseAddress, expectedAddress, formatAddress, isLoopback, wrongCluster, connectAborted;
     raft/util/logging: LogOnce, warn, forget;`,
   "needs real files, or those of LevelDB": `
     raft/node/failures: keep; raft/node/node: get hasLostFiles; raft/node/repair: pace;

@@ -3,7 +3,7 @@
 import type { Term } from "../core/types.ts";
 import type { LeaderHint } from "../errors.ts";
 import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
-import { isReachable } from "../util/address.ts";
+import { textsIn } from "../util/typed-text.ts";
 import { systemRandom } from "../util/random.ts";
 import {
   anyFunction,
@@ -13,8 +13,8 @@ import {
   integer,
   listOf,
   milliseconds,
-  must,
   oneOf,
+  reachable,
   withDefaults,
   type Rules,
 } from "../util/check-options.ts";
@@ -139,10 +139,7 @@ export type ClientSettings = {
     readonly endpoints: readonly string[];
   };
 
-const addressesRule = listOf(
-  "addresses",
-  must("host:port with a port from 1 to 65535", isReachable),
-);
+const addressesRule = listOf("addresses", reachable);
 
 const rules: Rules<keyof RaftClientOptions> = {
   endpoints: (name, value) => addressesRule(name, listIn(value)),
@@ -202,7 +199,7 @@ export function clientSettingsOf(
 
 /** Splits a text at its commas, and returns any other value as it is. */
 function listIn<Other>(given: string | Other): readonly string[] | Other {
-  return typeof given === "string" ? given.trim().split(/\s*,\s*/) : given;
+  return typeof given === "string" ? textsIn("endpoints", given) : given;
 }
 
 /** Returns whether the value is an array. Unlike `Array.isArray`, it also narrows the type of readonly arrays. */

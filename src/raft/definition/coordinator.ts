@@ -24,6 +24,7 @@ import type {
 import { atLimit } from "../util/bounds.ts";
 import { format, sizeOf } from "../util/check-options.ts";
 import { privateText } from "../util/logging.ts";
+import { valueIn } from "../util/typed-text.ts";
 import { describeThrown, MARK } from "./commands.ts";
 import { MAX_VALUE_BYTES, type AnyDefinition } from "./definition.ts";
 import type { Decision, Exceptions, Machine } from "./machine.ts";
@@ -97,7 +98,7 @@ export class Coordinator implements Supervised, Announcer {
 
   constructor(machine: Machine, { maxVersion = Infinity, acceptFailure }: AnyDefinition) {
     this.#machine = machine;
-    this.#acceptFailure = acceptFailure ?? process.env["QUORATE_ACCEPT_FAILURE"];
+    this.#acceptFailure = acceptFailure ?? valueIn(process.env["QUORATE_ACCEPT_FAILURE"]);
     this.wanted = Math.min(machine.newest, maxVersion);
   }
 

@@ -21,6 +21,7 @@ import {
   must,
   oneOf,
   optional,
+  reachable,
   throwIfInvalid,
   trueOrFalse,
   type Rules,
@@ -30,6 +31,7 @@ import type { FileStorageOptions } from "../storage/file-storage.ts";
 import type { TcpTransportOptions } from "../transport/tcp.ts";
 import { memberCredentialRules } from "../transport/authentication.ts";
 import { isLoopback, isReachable, parseAddress } from "../util/address.ts";
+import { pathIn, textsIn, valueIn } from "../util/typed-text.ts";
 
 /** Options of the member in a service. All of them are optional. An option takes precedence over its environment variable. */
 export interface ServiceOptions
@@ -119,8 +121,6 @@ interface Peer {
 
 export const DEFAULT_FOLDER = "quorate-data";
 
-const reachable = must("host:port with a port from 1 to 65535", isReachable);
-
 /** Rules for `ServiceOptions`. Options with the rule `anything` are checked by the component that receives them. */
 const serviceRules: Rules<keyof ServiceOptions> = {
   data: folderPath,
@@ -163,8 +163,7 @@ export function serviceSettingsOf(
 ): ServiceSettings {
   checkOptions(given, { ...serviceRules, ...moreRules }, required);
   // An empty variable counts as absent, because templates of deployments produce those.
-  const variable = (name: string): string | undefined =>
-    environment[`QUORATE_${name}`] || undefined;
+  const variable = (name: string): string | undefined => valueIn(environment[`QUORATE_${name}`]);
   const discover =
     given.discover ?? (given.peers === undefined ? listIn(variable("DISCOVER")) : undefined);
   const listed = given.peers ?? (given.discover === undefined ? variable("PEERS") : undefined);
@@ -189,7 +188,7 @@ export function serviceSettingsOf(
   const zone = given.zone ?? (discover === undefined ? undefined : variable("ZONE"));
   const cluster = self ? { members: peers } : others.length > 0 ? { join: others } : {};
   return {
-    data: resolve(given.data ?? variable("DATA") ?? DEFAULT_FOLDER),
+    data: resolve(pathIn("data", given.data) ?? folderIn(environment)),
     storage: { quotaBytes, reserveBytes },
     member: {
       id,
@@ -223,16 +222,23 @@ export function limitOfClose(given?: Pick<CallOptions, "timeoutMs">): Scope {
   return limit;
 }
 
+/** Returns the folder in `QUORATE_DATA`, or the default. Throws `RAFT_INVALID_OPTION`. @internal */
+export function folderIn(environment: NodeJS.ProcessEnv): string {
+  return pathIn("QUORATE_DATA", environment["QUORATE_DATA"]) ?? DEFAULT_FOLDER;
+}
+
 /** Reads `QUORATE_EPHEMERAL_DISK`. Throws `RAFT_INVALID_OPTION`. @internal */
 export function isEphemeralIn(environment: NodeJS.ProcessEnv): boolean {
-  const text = environment["QUORATE_EPHEMERAL_DISK"] || "false";
+  const text = valueIn(environment["QUORATE_EPHEMERAL_DISK"]) ?? "false";
   throwIfInvalid(oneOf("true", "false")("QUORATE_EPHEMERAL_DISK", text));
   return text === "true";
 }
 
 /** Returns the addresses in a text with commas. A single one stays a string. */
 function listIn(text: string | undefined): string | readonly string[] | undefined {
-  return text?.includes(",") ? text.split(",").map((item) => item.trim()) : text;
+  if (text === undefined) return undefined;
+  const addresses = textsIn("QUORATE_DISCOVER", text);
+  return addresses.length === 1 ? addresses[0] : addresses;
 }
 
 function contradictionsIn(
@@ -262,9 +268,10 @@ function contradictionsIn(
 function peersFrom(given: NonNullable<ServiceOptions["peers"]>): readonly Peer[] {
   const items =
     typeof given === "string"
-      ? given.split(",").map((item) => item.trim())
+      ? textsIn("peers", given)
       : Object.entries(given).map(([id, address]) => `${id}=${address}`);
-  return items.map((item) => {
+  // A text without items must not start a cluster of one.
+  return (typeof given === "string" && items.length === 0 ? [given] : items).map((item) => {
     const [, id, address = ""] = /^([^=]+)=(.*)$/.exec(item) ?? [];
     if (id !== undefined && isReachable(address) && !Array.isArray(given)) return { id, address };
     const text = `peers and QUORATE_PEERS must be "id=host:port,..." with ports from 1 to 65535, got ${format(given)}`;

@@ -8,6 +8,7 @@ import type { ConnectionOptions, SecureContext, TlsOptions as ServerOptions } fr
 import { throwIfInvalid, anything, checkOptions, type Rules } from "../util/check-options.ts";
 import { formatAddress } from "../util/address.ts";
 import { secretInEnvironment } from "../util/environment.ts";
+import { textsIn } from "../util/typed-text.ts";
 import { messageOf, RaftError, rejection } from "../errors.ts";
 import type { Caller, PeerRefusal } from "../interfaces/transport.ts";
 import { parseIdentity, secretsIn, TOKEN_PREFIX, type Secret } from "./tokens.ts";
@@ -83,7 +84,11 @@ export const memberCredentialRules: Rules<keyof MemberCredentials> = {
   revoked: (name, value) =>
     Array.isArray(value) &&
     value.every((item) => typeof item === "string" && item !== "" && !item.includes(TOKEN_PREFIX))
-      ? []
+      ? value.flatMap((item: string, at) =>
+          textsIn(name, item)[0] === item
+            ? []
+            : [`${name}[${at}] must be one name, without quotes, comments or spaces around it`],
+        )
       : [`${name} must be a list of names, such as "shop", and not of tokens`],
 };
 
@@ -329,7 +334,7 @@ function load({ secret, tls, revoked = [] }: MemberCredentials, side: "member" |
   // The caller may change its objects later, and a `Buffer` would arrive in a thread as a `Uint8Array`.
   const pem = tls && { cert: String(tls.cert), key: String(tls.key), ca: String(tls.ca) };
   return {
-    credentials: { secret: secret && String(secret), tls: pem, revoked: [...revoked] },
+    credentials: { secret: secret && [secret].flat().join("\n"), tls: pem, revoked: [...revoked] },
     secrets,
     context: pem ? secureContextFrom(pem) : secret ? createSecureContext(WITH_SECRET) : undefined,
     issuers: [...secrets.map(({ id }) => id), ...authorities.map((each) => each.fingerprint256)],

@@ -14,6 +14,7 @@
 import { hkdfSync, randomBytes } from "node:crypto";
 import { rejection } from "../errors.ts";
 import type { Caller } from "../interfaces/transport.ts";
+import { secretTextsIn } from "../util/typed-text.ts";
 
 /** An identity and its key, as `node:tls` expects them. */
 interface Key {
@@ -63,12 +64,12 @@ export function createToken(
   return `${TOKEN_PREFIX}${identity}.${psk.toString("hex")}`;
 }
 
-/** Parses one or two secrets or tokens. In a text, spaces, line breaks and commas separate them. Throws `RAFT_INVALID_OPTION`. */
+/** Parses one or two secrets or tokens. Throws `RAFT_INVALID_OPTION`. */
 export function secretsIn(given: unknown): readonly Secret[] {
   const list: readonly unknown[] = Array.isArray(given) ? given : [given];
   if (!list.every((item) => typeof item === "string"))
     throw invalid("secret must be a string or a list of strings");
-  const texts = list.join().match(/[^\s,]+/g) ?? [];
+  const texts = secretTextsIn(list.join("\n"));
   if (texts.length === 0) throw invalid('the secret is empty: create one with "quorate secret"');
   const secrets = texts.map((text) => (text.startsWith(TOKEN_PREFIX) ? tokenIn : secretIn)(text));
   if (texts.length <= 2) return secrets;

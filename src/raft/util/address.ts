@@ -38,7 +38,16 @@ export function parseAddress(text: string): Address {
 
 /** Returns whether `value` is an address that can be dialled. A server that listens at port 0 gets another port from the system. */
 export function isReachable(value: unknown): boolean {
-  return typeof value === "string" && (addressFrom(value)?.port ?? 0) > 0;
+  const address = typeof value === "string" ? addressFrom(value) : undefined;
+  return address !== undefined && address.port > 0 && !/[=@/;,"'“‘]/.test(address.host);
+}
+
+/** Returns what an error message demands in place of a `value` that is not reachable. */
+export function expectedAddress(value: unknown): string {
+  const [, rest] = (typeof value === "string" && /^[^=]+=(.*)$/.exec(value)) || [];
+  return isReachable(rest)
+    ? `host:port without an id, such as "${rest}"`
+    : "host:port with a port from 1 to 65535";
 }
 
 /** Formats an address so that `parseAddress` can read it. */

@@ -5,7 +5,7 @@
 
 import { inspect } from "node:util";
 import { rejection } from "../errors.ts";
-import { addressFrom } from "./address.ts";
+import { addressFrom, expectedAddress, isReachable } from "./address.ts";
 
 /** Returns one sentence for each problem with the value of the option `name`. */
 export interface Rule<Value = unknown> {
@@ -200,6 +200,9 @@ export const hostAndPort: Rule = must(
   "host:port or [ipv6]:port with a port up to 65535",
   (value) => typeof value === "string" && addressFrom(value) !== undefined,
 );
+
+export const reachable: Rule = (name, value) =>
+  must(expectedAddress(value), isReachable)(name, value);
 
 export const abortSignal: Rule = hasMethods("addEventListener", "removeEventListener");
 

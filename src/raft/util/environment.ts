@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { rejection } from "../errors.ts";
+import { pathIn, valueIn } from "./typed-text.ts";
 
 interface Given {
   readonly secret?: unknown;
@@ -18,8 +19,10 @@ export function secretInEnvironment(
   given: Given,
 ): { readonly variable: string; readonly secret: string } | undefined {
   if (given.secret !== undefined || given.tls !== undefined) return undefined;
-  const { QUORATE_SECRET_FILE: path, QUORATE_SECRET: secret } = process.env;
-  if (!path) return secret ? { variable: "QUORATE_SECRET", secret } : undefined;
+  const { QUORATE_SECRET_FILE: file, QUORATE_SECRET: secret = "" } = process.env;
+  const path = pathIn("QUORATE_SECRET_FILE", file);
+  if (path === undefined)
+    return valueIn(secret) === undefined ? undefined : { variable: "QUORATE_SECRET", secret };
   try {
     return { variable: "QUORATE_SECRET_FILE", secret: readFileSync(path, "utf8") };
   } catch (error) {

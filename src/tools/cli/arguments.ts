@@ -7,8 +7,9 @@ import { valueFromJson, type PlainValue } from "../../index.ts";
 import { codeOf, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Credentials, TlsOptions } from "../../raft/index.ts";
 import { readMemberInfo } from "../../raft/replicate/member-info.ts";
-import { DEFAULT_FOLDER } from "../../raft/replicate/options.ts";
-import { isReachable } from "../../raft/util/address.ts";
+import { DEFAULT_FOLDER, folderIn } from "../../raft/replicate/options.ts";
+import { expectedAddress, isReachable } from "../../raft/util/address.ts";
+import { itemsIn, pathIn, textsIn, valueIn } from "../../raft/util/typed-text.ts";
 import { UsageError } from "./failures.ts";
 
 /** First port of a cluster that `start` runs, and of the endpoints that clients use by default. */
@@ -51,6 +52,11 @@ export function connecting(command: Command): Command<[], ConnectionFlags> {
   const endpoints = `addresses of the members: host:port,host:port,...; by default those of the service that runs with the folder ${DEFAULT_FOLDER} or QUORATE_DATA, or QUORATE_DISCOVER, or else those of "quorate start", ${DEFAULT_ENDPOINTS.join(",")}`;
   const ca = "for TLS: certificate of the authority that has signed those of the members, as PEM";
   return command
+    .hook("preAction", () => {
+      // Templates of deployments produce empty variables, which count as unset. An empty option is a mistake.
+      if (command.getOptionValueSource("endpoints") !== "env") return;
+      command.setOptionValue("endpoints", valueIn(process.env["QUORATE_ENDPOINTS"]));
+    })
     .addOption(new Option("--endpoints <LIST>", endpoints).env("QUORATE_ENDPOINTS"))
     .addOption(secretFileOption("the secret of the cluster, or a token"))
     .addOption(
@@ -113,6 +119,15 @@ export function textOption<Flags extends string>(
   });
 }
 
+/** Returns the option `--data`. */
+export function dataOption(description: string): Parsed<"--data <DIR>", string> {
+  return new Option("--data <DIR>", description).argParser((text) => {
+    const path = text.startsWith("--") ? undefined : pathIn("--data", text);
+    if (path !== undefined) return path;
+    throw new UsageError(`--data needs a value, got ${JSON.stringify(text)}`);
+  });
+}
+
 /** Checks the operand of a command that writes or reads a file. */
 export function fileFrom(path: string): string {
   if (path !== "") return path;
@@ -127,7 +142,7 @@ export function assertAbsent(path: string): void {
 
 /** Parses the members in `id=host:port,...`. `RaftNode.start` checks for duplicates. */
 export function peers(text: string): readonly { readonly id: string; readonly address: string }[] {
-  return itemsOf(text).map((item) => {
+  return itemsOf("--peers", text).map((item) => {
     const [, id, address = ""] = /^([^=]+)=(.*)$/.exec(item) ?? [];
     if (id !== undefined && isReachable(address)) return { id, address };
     const expected = "a list of id=host:port with ports from 1 to 65535";
@@ -137,35 +152,38 @@ export function peers(text: string): readonly { readonly id: string; readonly ad
 
 /** Parses the addresses in `host:port,...`. `name` stands for them in the error. */
 export function addresses(name: string, text: string): readonly string[] {
-  return itemsOf(text).map((item) => {
+  return itemsOf(name, text).map((item) => {
     if (isReachable(item)) return item;
-    throw new UsageError(
-      `${name} must be host:port with a port from 1 to 65535, got ${JSON.stringify(item)}`,
-    );
+    throw new UsageError(`${name} must be ${expectedAddress(item)}, got ${JSON.stringify(item)}`);
   });
 }
 
-/** Splits a list at its commas and removes spaces around them. */
-export function itemsOf(text: string): readonly string[] {
-  return text.split(",").map((item) => item.trim());
+/** Returns the items of a list, which must not be empty. `name` stands for the list in the error. */
+export function itemsOf(name: string, text: string): readonly string[] {
+  const items = textsIn(name, text);
+  if (items.length > 0) return items;
+  throw new UsageError(`${name} needs a value, got ${JSON.stringify(text)}`);
 }
 
 export function clientSettings(flags: ClientFlags): ClientSettings {
   const { endpoints, timeout = DEFAULT_TIMEOUT_MS } = flags;
-  const discover = process.env["QUORATE_DISCOVER"];
   return {
-    endpoints:
-      endpoints === undefined
-        ? (embeddedEndpoints() ?? (discover ? itemsOf(discover) : DEFAULT_ENDPOINTS))
-        : itemsOf(endpoints),
+    endpoints: endpoints === undefined ? defaultEndpoints() : itemsOf("--endpoints", endpoints),
     timeoutMs: timeout,
     credentials: credentialsFrom(flags),
   };
 }
 
+function defaultEndpoints(): readonly string[] {
+  const discover = valueIn(process.env["QUORATE_DISCOVER"]);
+  return (
+    embeddedEndpoints() ?? (discover ? addresses("QUORATE_DISCOVER", discover) : DEFAULT_ENDPOINTS)
+  );
+}
+
 /** If a member of `embed` or `replicate` is running in the default data folder, returns the addresses of its cluster. Otherwise returns `undefined`. */
 function embeddedEndpoints(): readonly string[] | undefined {
-  const info = readMemberInfo(process.env["QUORATE_DATA"] || DEFAULT_FOLDER);
+  const info = readMemberInfo(folderIn(process.env));
   if (info === undefined) return undefined;
   try {
     // The signal 0 only checks that the process exists.
@@ -185,17 +203,36 @@ export function credentialsFrom(flags: CredentialFlags): Credentials {
 }
 
 /** Reads a text file. The error does not contain the path, because a user may pass the secret itself by mistake. */
-export function contentOf(option: string, path: string | undefined): string | undefined {
+export function contentOf(option: string, given: string | undefined): string | undefined {
+  if (given === undefined) return undefined;
+  const path = pathIn(`--${option}`, given) ?? "";
   try {
-    return path === undefined ? undefined : readFileSync(path, "utf8");
+    return readFileSync(path, "utf8");
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     throw new UsageError(`--${option} must be the path of a file that can be read, got ${code}`);
   }
 }
 
+/** Reads the file of revoked names. Refuses an item that would match no name, because its owner would keep access. */
+export function revokedIn(path: string | undefined): readonly string[] | undefined {
+  const content = contentOf("revoked-file", path);
+  if (content === undefined) return undefined;
+  return itemsIn("--revoked-file", content).map(({ text, line, isQuoted }) => {
+    const isName = isQuoted ? text !== "" : /^[\w.@-]+$/.test(text);
+    if (isName && !text.includes("quorate-token.")) return text;
+    const form = "names with letters, digits and _.@-, and not tokens";
+    const advice =
+      "separate names with commas, begin a comment with #, and put other names in quotes";
+    throw new UsageError(`line ${line} of --revoked-file must have ${form}: ${advice}`);
+  });
+}
+
 /** Reads the three TLS files, or none. */
-function tlsFrom({ tlsCert: cert, tlsKey: key, tlsCa: ca }: TlsFlags): TlsOptions | undefined {
+function tlsFrom(flags: TlsFlags): TlsOptions | undefined {
+  const cert = pathIn("--tls-cert", flags.tlsCert);
+  const key = pathIn("--tls-key", flags.tlsKey);
+  const ca = pathIn("--tls-ca", flags.tlsCa);
   if (cert === undefined && key === undefined && ca === undefined) return undefined;
   if (cert === undefined || key === undefined || ca === undefined) {
     throw new UsageError("TLS needs all of --tls-cert, --tls-key and --tls-ca");

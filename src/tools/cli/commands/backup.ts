@@ -70,7 +70,7 @@ Then check the file, and see "quorate help bootstrap".`,
       if (!flags.force && flags.keep === undefined && file !== STANDARD) assertAbsent(file);
       if (data === undefined && !flags.withoutLeader) return save(file, flags);
       // Such a backup can be old, so it neither counts for the metrics nor takes the place of another one.
-      const others = lost === undefined ? [] : itemsOf(lost);
+      const others = lost === undefined ? [] : itemsOf("--lost", lost);
       const saving = data
         ? saveFolders(data, copies ? "all" : others, file, flags.force)
         : saveState(flags, file, flags.force);

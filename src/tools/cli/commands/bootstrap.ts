@@ -26,6 +26,7 @@ import {
   asClient,
   clientSettings,
   clusterNameOption,
+  dataOption,
   DEFAULT_BASE_PORT,
   fileFrom,
   textOption,
@@ -68,7 +69,7 @@ afterwards. For the first of several fixed members, also give --id and --address
     .argument("[HOST:PORT]", "the value of discover, or the address of one instance")
     .option("--backup <FILE>", "the backup to begin with, or - for the standard input", fileFrom)
     .addOption(new Option("--jobs <CHOICE>", choice).choices(["run", "pause"] as const))
-    .addOption(textOption("--data <DIR>", "folder of the first member; it must have no data yet"))
+    .addOption(dataOption("folder of the first member; it must have no data yet"))
     .addOption(textOption("--id <ID>", "with --data: id of the member"))
     .option("--address <HOST:PORT>", "with --data: address at which members and clients reach it")
     .addOption(clusterNameOption())

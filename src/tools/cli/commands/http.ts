@@ -10,6 +10,7 @@ import { createToken } from "../../../raft/index.ts";
 import { TcpClientLink } from "../../../raft/client/index.ts";
 import { lineLogger } from "../../../raft/util/logging.ts";
 import { withEnvironment } from "../../../raft/util/environment.ts";
+import { itemsIn, secretTextsIn } from "../../../raft/util/typed-text.ts";
 import { onReload, RELOAD } from "../../../raft/util/platform.ts";
 import {
   clientSettings,
@@ -64,7 +65,9 @@ ${RELOAD} makes it read the files of its secret, its token and its certificates 
         throw new UsageError("HTTPS needs both --https-cert and --https-key");
       const { credentials: _, ...settings } = clientSettings(flags);
       const allowedHosts =
-        flags.allowedHosts === undefined ? undefined : itemsOf(flags.allowedHosts);
+        flags.allowedHosts === undefined
+          ? undefined
+          : itemsOf("--allowed-hosts", flags.allowedHosts);
       await serve(
         settings,
         { listen, insecure, allowedHosts },
@@ -76,11 +79,20 @@ ${RELOAD} makes it read the files of its secret, its token and its certificates 
               contentOf("https-key", httpsKey),
             ];
             const tls = cert === undefined || key === undefined ? undefined : { cert, key };
-            return { token: contentOf("bearer-file", bearerFile)?.trim(), tls };
+            return { token: bearerIn(bearerFile), tls };
           },
         },
       );
     });
+}
+
+function bearerIn(path: string | undefined): string | undefined {
+  const content = contentOf("bearer-file", path);
+  if (content === undefined) return undefined;
+  const items = itemsIn("--bearer-file", content);
+  if (items.length === 1) return items[0]?.text;
+  const advice = "# begins a comment, and a token with a comma needs quotes";
+  throw new UsageError(`--bearer-file must have one token, got ${items.length}: ${advice}`);
 }
 
 /** Reads the files of the credentials. Throws `UsageError`. */
@@ -128,8 +140,8 @@ function reload(side: string, load: () => void): void {
 /** Replaces each secret with an application token. All HTTP servers use the name "http", so that they can use each other's leases. */
 function asApplication(credentials: ClientSettings["credentials"]): ClientSettings["credentials"] {
   const { secret, tls } = withEnvironment(credentials);
-  const all = tls === undefined ? String(secret ?? "").match(/[^\s,]+/g) : null;
-  if (all === null) return credentials;
+  const all = tls === undefined ? secretTextsIn(String(secret ?? "")) : [];
+  if (all.length === 0) return credentials;
   return {
     secret: all.map((each) =>
       each.startsWith("quorate-token.") ? each : createToken(each, "http"),

@@ -75,7 +75,7 @@ function compare(client: RaftClient, flags: ClientFlags): Promise<Verification> 
 
 async function heal(client: RaftClient, id: string, flags: RepairFlags): Promise<Answer> {
   const names = (await client.waitForLeader()).members.map((member) => member.id);
-  const named = flags.from === undefined ? undefined : itemsOf(flags.from);
+  const named = flags.from === undefined ? undefined : itemsOf("--from", flags.from);
   const unknown = [id, ...(named ?? [])].find((name) => !names.includes(name));
   if (unknown !== undefined)
     throw new UsageError(
