@@ -46,6 +46,11 @@ export { Mirror } from "./tables/mirror.ts";
 export { recordsInSnapshot } from "./tables/records.ts";
 export type { StoreReader } from "./tables/records.ts";
 
+// The conversion of the records that an earlier build has written.
+export type { RecordMigration, RecordMigrations } from "./interfaces/tables.ts";
+export { renamed } from "./migrations/names.ts";
+export type { Renames } from "./migrations/names.ts";
+
 // The steps with which `replicate` runs a member in a service.
 export { STATE, verifyFormat } from "./replicate/data-folder.ts";
 export { withIdentity } from "./replicate/identity.ts";

@@ -38,7 +38,6 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/replicate/version-file.ts",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
-    "raft/util/file-kinds.ts",
     "raft/util/process-memory.ts",
     "raft/util/typed-text.ts",
   ],
@@ -57,6 +56,11 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "store/two-phase/postgres",
     "store/util/shared-work.ts",
     "store/util/web.ts",
+  ],
+  "the data of earlier builds": [
+    "raft/migrations/",
+    "raft/replicate/earlier-log.ts",
+    "store/migrations/",
   ],
   "the command line and its page": ["tools/", "store/state/snapshot-records.ts"],
   "helpers for the tests of users": [
@@ -90,7 +94,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
   "only HTTP, metrics, Keyv, session libraries or the command line call it": `
     raft/node/events: get #name, #publishTurn; raft/tables/records: recordsInSnapshot; raft/util/logging: publicText;
     store/adapters/order: runAlone, idle; store/adapters/sessions: toJSON;
-    store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, typedFrom, exactJson, bytesFor, bytesInBase64;`,
+    store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, exactJson;`,
   "only `connect`, `embed`, `replicate` or the command line call it, in a real process": `
     raft/node/node: turnAtOnce; raft/util/logging: lineLogger, escaping, skipJsonWarning; raft/util/promises: retry;
     store/client/client: connect; store/client/jobs/unhandled-rejections: onUnhandled;

@@ -4,7 +4,7 @@ import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Wait } from "../interfaces/waiting.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { checkOptions } from "../util/check-options.ts";
-import type { JsonCommand } from "./commands.ts";
+import { describeThrown, resultLine, type JsonCommand } from "./commands.ts";
 import { Coordinator } from "./coordinator.ts";
 import { definitionRules, REQUIRED } from "./definition.ts";
 import type {
@@ -17,7 +17,8 @@ import type {
   StatesOf,
 } from "./definition.ts";
 import { isParsed, Machine, writesIn } from "./machine.ts";
-import type { DeepReadonly } from "./values.ts";
+import { copyOf, fromText, kindOf, type DeepReadonly } from "./values.ts";
+import { UnnamedReplay } from "../migrations/unnamed-replay.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 
 /** The state machine of a definition. It accepts the bytes of `jsonCommand` for its own commands, each with its own result. */
@@ -81,6 +82,13 @@ export function stateMachineOf(
 ): ExtendedMachine<string> & { readonly machine: Machine; version(): number } {
   const machine = new Machine(definition, bounds);
   const coordinator = new Coordinator(machine, definition);
+  const replay = new UnnamedReplay(machine, {
+    fromText,
+    copyOf,
+    kindOf,
+    resultLine,
+    describeThrown,
+  });
   const query = (asked: unknown): unknown => machine.query(asked);
   return {
     machine,
@@ -98,10 +106,10 @@ export function stateMachineOf(
         outer.query === query ? () => check(machine.answerTo(asked)) : asked,
     },
     version: () => machine.version,
-    apply: (entries) => machine.apply(entries),
+    apply: (entries) => replay.apply(entries),
     query,
     records: () => machine.records(),
     snapshot: () => machine.snapshot(),
-    restore: (chunks) => machine.restore(chunks),
+    restore: (chunks) => replay.restore(chunks),
   };
 }

@@ -353,11 +353,6 @@ export class Machine {
     else if (decision.type === "exceptions") {
       if (decision.after === header.changedAt) this.#confirm(decision, entry);
     } else if (header.version === 0) {
-      if (!Array.isArray(decision.names))
-        throw new RaftError(
-          "RAFT_FORMAT_VERSION",
-          "the log has another format: start the version of quorate that wrote it",
-        );
       this.#enter(decision, decision.initial);
       // Ask for a snapshot. Members that join later then receive the state, instead of replaying old commands with their newer code.
       if (decision.hasPeers) this.snapshotThrough = entry.index;

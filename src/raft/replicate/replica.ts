@@ -24,6 +24,7 @@ import { refusalToLeave, withIdentity, withOwnAddress } from "./identity.ts";
 import { limitOfClose, serviceSettingsOf } from "./options.ts";
 import type { ReplicateOptions, ServiceSettings } from "./options.ts";
 import { StorageWatch } from "./storage-watch.ts";
+import { checkEarlierLog } from "./earlier-log.ts";
 import { guardVersion } from "./version-file.ts";
 import { prepareFolder } from "./prepare-folder.ts";
 
@@ -63,7 +64,10 @@ export async function startReplica(options: Options) {
     unlock?.();
   };
   try {
-    if (defined && data !== undefined) guardVersion(data, defined.machine);
+    if (defined && data !== undefined) {
+      guardVersion(data, defined.machine);
+      await checkEarlierLog(data, name, defined.machine.versions);
+    }
     const isIdle = ([first]: Uint8Array): boolean =>
       defined !== undefined && first === MARK.decision.charCodeAt(0);
     const prepared = await (data === undefined

@@ -22,9 +22,10 @@ export function guardVersion(folder: string, machine: Machine): void {
   // Skip the check if the file names a version older than all that the code has. The file may be outdated, so the log decides.
   if (stored?.name === name && stored.version >= Math.min(...machine.versions.keys()))
     machine.assertFits(stored);
-  machine.onVersion = ({ version, fields, names }) => {
+  machine.onVersion = ({ version, fields, names, ...header }) => {
     // The version can also go down: a repair takes back an upgrade that has succeeded only here.
-    if (version === 0) return;
+    // While the commands of the preview are replayed, the names come from the code, which may be wrong.
+    if (version === 0 || "unnamed" in header) return;
     try {
       writeFileSync(path, JSON.stringify({ name, version, fields, names }), { mode: PRIVATE_FILE });
     } catch {

@@ -1,6 +1,7 @@
 /** Checks for damaged data, for data of other versions, and for callers that violate the contract of `Storage`. */
 
 import { RaftError } from "../errors.ts";
+import { isEarlier, type Format } from "../migrations/versions.ts";
 import { version } from "../util/environment.ts";
 
 /** Throws `RAFT_CORRUPT` if `condition` is false. Damaged data is never repaired or skipped. */
@@ -8,10 +9,10 @@ export function verify(condition: boolean, message: string): asserts condition {
   if (!condition) throw new RaftError("RAFT_CORRUPT", message);
 }
 
-/** Throws `RAFT_FORMAT_VERSION` unless a file has the expected version. */
-export function verifyVersion(what: string, found: unknown, expected: number): void {
-  if (found === expected) return;
-  const problem = `${what} has format version ${String(found)}, but quorate ${version()} reads only version ${expected}`;
+/** Throws `RAFT_FORMAT_VERSION` unless a file has the current version of its format, or an earlier one that this build reads. */
+export function verifyVersion(what: string, format: Format, found: unknown, current: number): void {
+  if (found === current || isEarlier(format, found)) return;
+  const problem = `${what} has format version ${String(found)}, which quorate ${version()} cannot read (it writes version ${current})`;
   throw new RaftError("RAFT_FORMAT_VERSION", `${problem}: use the version that has written it`);
 }
 

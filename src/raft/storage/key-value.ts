@@ -16,6 +16,7 @@ import type { BootstrapRecord } from "../core/bootstrap.ts";
 import type { Entry, LogIndex, Write } from "../core/types.ts";
 import { RaftError, storageFailure } from "../errors.ts";
 import type { EntryRange, OpenedStorage, Storage, StorageIdentity } from "../interfaces/storage.ts";
+import { currentLogNames } from "../migrations/names.ts";
 import { hasMethods, throwIfInvalid } from "../util/check-options.ts";
 import { alreadyOpened, verify, verifyVersion } from "./checks.ts";
 import type { Checkpoint } from "./log/format.ts";
@@ -175,10 +176,9 @@ class KeyValueStorage implements Storage {
     this.#isOpen = true;
     const bytes = await this.#readBlock("head");
     if (bytes === undefined) return;
-    const { version, owner, log, chunks, garbage } = JSON.parse(
-      Buffer.from(bytes).toString(),
-    ) as Head;
-    verifyVersion("the log", version, VERSION);
+    const head = JSON.parse(Buffer.from(bytes).toString()) as Head;
+    verifyVersion("the log", "keyValue", head.version, VERSION);
+    const { owner, log, chunks, garbage } = currentLogNames(head);
     compareIdentity(owner, identity);
     [this.#owner, this.#chunks, this.#garbage] = [owner, new Map(chunks), garbage];
     // JSON leaves out a missing vote.

@@ -20,6 +20,9 @@ import type { LogIndex } from "../core/types.ts";
 import { isRaftError, RaftError } from "../errors.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";
 import { readingSnapshot } from "../codec/blocks.ts";
+import type { RecordMigrations } from "../interfaces/tables.ts";
+import { migrateDatabase, type StoredRecords } from "../migrations/tables.ts";
+import { isEarlier } from "../migrations/versions.ts";
 import { atLimit } from "../util/bounds.ts";
 import { CHANGE_BYTES, DELETED, type Change } from "./durable-table.ts";
 import {
@@ -63,6 +66,8 @@ export class Database {
   clearing: Promise<void> = Promise.resolve();
   /** Deletions that join the next batch. */
   stale: TableChange[] = [];
+  /** The format version of the records. It is an earlier one from `readMeta` until `migrate` has ended. */
+  #version = VERSION;
 
   constructor(store: TableStore) {
     this.store = store;
@@ -78,6 +83,7 @@ export class Database {
     await this.store.open({ isNew: true });
     this.meta = { storageId, index: 0, generation: 0 };
     this.number = 0;
+    this.#version = VERSION;
     this.writing = Promise.resolve();
     this.damage = undefined;
   }
@@ -101,7 +107,7 @@ export class Database {
     );
     const [version, storageId, number, generation, index, moving] = content;
     // Throw instead of returning `false`, because the caller would then discard the data.
-    if (version !== VERSION) {
+    if (version !== VERSION && !isEarlier("database", version)) {
       const text = `the tables have version ${String(version)} of their format, expected version ${VERSION}`;
       throw new RaftError(
         "RAFT_FORMAT_VERSION",
@@ -110,10 +116,36 @@ export class Database {
     }
     if (typeof storageId !== "string" || path !== metaPath(naturalFrom(number))) return false;
     this.number = naturalFrom(number);
+    this.#version = version;
     const isMoving = moving === true;
     this.generation = naturalFrom(generation);
     this.meta = { storageId, index: naturalFrom(index), generation: this.generation, isMoving };
     return true;
+  }
+
+  /** Converts the records if they have an earlier format. No changes may be staged. */
+  async migrate(migrations: RecordMigrations = new Map()): Promise<void> {
+    if (this.#version === VERSION) return;
+    const { prefix, store } = this;
+    const records: StoredRecords = {
+      async *pagesIn(folder) {
+        const range = { start: `${prefix}${folder}/`, end: `${prefix}${folder}0`, reverse: false };
+        for await (const page of store.pages(range))
+          yield page.map(([key, record]) => {
+            const path = key.slice(prefix.length);
+            return [path, unseal(path, record)];
+          });
+      },
+      write: (changes) =>
+        this.write(
+          undefined,
+          changes.map(([path, value]) => [prefix + path, value && seal(path, value)]),
+          { sync: true },
+        ),
+    };
+    await migrateDatabase(records, METADATA, migrations);
+    this.#version = VERSION;
+    await records.write([]);
   }
 
   /**
@@ -129,7 +161,7 @@ export class Database {
       const number = this.number + 1;
       const path = metaPath(number);
       const { storageId, generation, index, isMoving } = meta;
-      const content = encode([VERSION, storageId, number, generation, index, isMoving]);
+      const content = encode([this.#version, storageId, number, generation, index, isMoving]);
       const replaced: readonly TableChange[] = [
         ...this.stale.splice(0),
         [metaPath(this.number), undefined],

@@ -29,6 +29,7 @@ export function memoryTables(): Tables {
 }
 
 class MemoryTables implements Tables {
+  migrations: Tables["migrations"];
   readonly #tables = new Map<string, MemoryTable<unknown>>();
 
   table<Value>(name: string, codec: ValueCodec<Value>): StateTable<Value> {
@@ -59,7 +60,7 @@ class MemoryTables implements Tables {
 
   async #restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     const layers = new Map([...this.#tables.keys()].map((name) => [name, newLayer<unknown>()]));
-    for await (const records of decodeSnapshot(chunks)) {
+    for await (const records of decodeSnapshot(chunks, this.migrations)) {
       for (const [path, value] of records) {
         const [name, key] = splitPath(path);
         const codec = this.#tables.get(name)?.codec;

@@ -21,6 +21,7 @@ import {
   spreadGroup,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import { STORE_MIGRATIONS } from "../migrations/records.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../protocol/bounds.ts";
 import { StoreMachine, type StoreQuery } from "./state-machine.ts";
 import { callsIn, canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
@@ -116,6 +117,7 @@ export function storeOfBuild(
     ...server
   } = options;
   const { tables = memoryTables(), clock = systemClock } = server;
+  tables.migrations = STORE_MIGRATIONS;
   const bounds = historyBytes === undefined ? limits : { ...limits, historyBytes };
   const byName = new Map(modules.map((each) => [each.name, each]));
   const names = [...new Set(modules)].map(({ name }) => name);

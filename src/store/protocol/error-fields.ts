@@ -2,6 +2,7 @@
 
 import { isError } from "../../raft/errors.ts";
 import { isObject, objectFrom, putField } from "../../raft/util/check-options.ts";
+import { currentErrorField } from "../migrations/error-codes.ts";
 import { isPlainObject, isValidDate, textOf } from "./plain-data.ts";
 
 /** Maximum length of the message of an error, and of its fields together. */
@@ -57,7 +58,9 @@ export function errorWith(name: string, message: string, fields: object, frames 
   error.stack = `${name}: ${message}${frames}`;
   // A refusal always has `fields`, even if they were too large.
   if (Reflect.get(fields, "isRefusal") === true) Object.assign(error, { fields: {} });
-  Object.entries(fields).forEach(([key, part], at) => putField(error, key, revived(part), at));
+  Object.entries(fields).forEach(([key, part], at) =>
+    putField(error, key, currentErrorField(key, revived(part)), at),
+  );
   return error;
 }
 

@@ -2,6 +2,7 @@
 
 import { decode } from "../../raft/codec/msgpack.ts";
 import { recordsInSnapshot } from "../../raft/tables/records.ts";
+import { STORE_MIGRATIONS } from "../migrations/records.ts";
 import { FORMAT_VERSION } from "../protocol/commands.ts";
 import type { ReleaseRecord } from "../protocol/releases.ts";
 import { RaftError } from "../../raft/errors.ts";
@@ -16,7 +17,10 @@ export async function* recordsOf(
 ): AsyncGenerator<readonly [key: string, value: Uint8Array]> {
   const chunks = snapshot()[Symbol.asyncIterator]();
   try {
-    for await (const records of recordsInSnapshot({ [Symbol.asyncIterator]: () => chunks }))
+    for await (const records of recordsInSnapshot(
+      { [Symbol.asyncIterator]: () => chunks },
+      STORE_MIGRATIONS,
+    ))
       for (const [table, key, value] of records) {
         if (table === name) yield [key, value];
         else if (`${table}/` > `${name}/`) return;
@@ -41,7 +45,7 @@ export interface Overview {
 export async function overviewOf(snapshot: Snapshot): Promise<Overview> {
   const counts = new Map<string, number>();
   const small = new Map<string, unknown>();
-  for await (const records of recordsInSnapshot(snapshot()))
+  for await (const records of recordsInSnapshot(snapshot(), STORE_MIGRATIONS))
     for (const [table, , value] of records) {
       counts.set(table, (counts.get(table) ?? 0) + 1);
       if (["format", "releases", "wall-time", "token-floor"].includes(table))

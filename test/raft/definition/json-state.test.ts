@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { z } from "zod";
-import { jsonCommand, MARK } from "../../../src/raft/definition/commands.ts";
+import { jsonCommand } from "../../../src/raft/definition/commands.ts";
 import { jsonState } from "../../../src/raft/definition/json-state.ts";
 import type {
   AppliedCommand,
@@ -41,16 +41,6 @@ function totals(): StateMachine<number, void, Totals> {
 function entry(index: number, payload: Uint8Array): AppliedCommand {
   return { index, term: 1, time: index, payload };
 }
-
-test("a log from before commands had names is refused", async () => {
-  const begin = Buffer.from(`${MARK.decision}{"type":"begin","version":1,"initial":{}}`);
-  const apply = async () => await totals().apply([entry(1, begin)]);
-
-  await expect(apply()).rejects.toMatchObject({
-    code: "RAFT_FORMAT_VERSION",
-    message: "the log has another format: start the version of quorate that wrote it",
-  });
-});
 
 describe("a jsonState", () => {
   const cases = quickConformance({

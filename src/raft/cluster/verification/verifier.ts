@@ -23,6 +23,7 @@ import { verificationChannel } from "../../util/diagnostics-channels.ts";
 import { trueOrFalse } from "../../util/check-options.ts";
 import { ABSENT, Checks, SILENT_TIMEOUTS } from "./checks.ts";
 import { IN_DOUBT, MISSED, Reading } from "./checksum.ts";
+import { currentVerification } from "../../migrations/names.ts";
 import { describeVerification, isDamaged, verdictFor } from "./verdict.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
 
@@ -69,7 +70,7 @@ export class Verifier implements Part {
     const { verification, isOwn } = unpackChecked(
       metadataRule,
       "metadata of the state",
-      decode(metadata),
+      currentVerification(decode(metadata)),
     );
     this.#adopt(verification, isOwn);
   }

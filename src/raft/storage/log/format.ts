@@ -16,6 +16,7 @@ import { crc32 } from "node:zlib";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/bytes.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
+import { currentLogNames } from "../../migrations/names.ts";
 import { verifyVersion } from "../checks.ts";
 import type { BootstrapRecord } from "../../core/bootstrap.ts";
 import type {
@@ -29,8 +30,8 @@ import type {
 
 /** Space in bytes for the header of a segment. It is a whole page, so that no later write touches the header. */
 export const HEADER_BYTES = 4096;
-/** Version of the files of the log. A build with a higher version must still read this version; see docs/reference/versions.md. */
-const VERSION = 24;
+/** Version of the files of the log. When it rises, `migrations/versions.ts` must list the former one. */
+export const VERSION = 24;
 const RECORD_HEADER_BYTES = 24;
 const ALIGNMENT = 8;
 const ZEROS = Buffer.alloc(64 * 1024);
@@ -91,13 +92,16 @@ export function encodeHeader(header: SegmentHeader): Uint8Array {
   return bytes;
 }
 
-/** Decodes a segment header, or returns `undefined` if it is damaged. Throws `RAFT_FORMAT_VERSION` if it has another format version. */
-export function decodeHeader(bytes: Uint8Array): SegmentHeader | undefined {
+/** Decodes a segment header, or returns `undefined` if it is damaged. Throws `RAFT_FORMAT_VERSION` if this build cannot read its version. */
+export function decodeHeader(
+  bytes: Uint8Array,
+): (SegmentHeader & { readonly version: number }) | undefined {
   const body = bodyIn(bytes);
   if (body === undefined) return undefined;
   const [version, number, clusterName, name, storageId, stateMachine] = arrayFrom(decode(body));
-  verifyVersion("the log", version, VERSION);
+  verifyVersion("the log", "log", version, VERSION);
   return {
+    version: naturalFrom(version),
     number: naturalFrom(number),
     clusterName: stringFrom(clusterName),
     name: stringFrom(name),
@@ -230,9 +234,10 @@ function fieldsOf(change: Change): Fields {
 function changesIn(fields: Uint8Array, allEntries: Uint8Array): readonly Change[] {
   let end = 0;
   return (decode(fields) as readonly Fields[]).map(
-    ([size, hardState, truncateFrom, compactTo, snapshot, bootstrap, checkpoint]) => {
+    ([size, hardState, truncateFrom, compactTo, snapshot, bootstrap, stored]) => {
       end += size;
       const entries = size === 0 ? undefined : [allEntries.subarray(end - size, end)];
+      const checkpoint = currentLogNames(stored);
       return { checkpoint, bootstrap, truncateFrom, snapshot, entries, compactTo, hardState };
     },
   );

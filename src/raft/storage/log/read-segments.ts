@@ -10,7 +10,14 @@ import { messageOf, RaftError } from "../../errors.ts";
 import type { EntryRange, StorageIdentity } from "../../interfaces/storage.ts";
 import { verify } from "../checks.ts";
 import { withFile, type LogFolder } from "./folder.ts";
-import { decodeHeader, HEADER_BYTES, nextHeaderAfter, recordAt, seedOf } from "./format.ts";
+import {
+  decodeHeader,
+  HEADER_BYTES,
+  nextHeaderAfter,
+  recordAt,
+  seedOf,
+  VERSION,
+} from "./format.ts";
 import type { FoundRecord, SegmentHeader } from "./format.ts";
 import { LogState, type EntryPlace } from "./log-state.ts";
 import { nameOf, segmentNumbers, type Segment, type Segments } from "./segments.ts";
@@ -123,7 +130,8 @@ export class LogReader {
       this.#report(number, 0, `the header of segment ${number} of the log is damaged`);
     const base = before === undefined ? 0 : before.base + before.size;
     const seed = seedOf(bytes);
-    const segment = { number, size: bytes.length, seed, base, end: HEADER_BYTES, readers: 0 };
+    const [size, version] = [bytes.length, header?.version ?? VERSION];
+    const segment = { number, version, size, seed, base, end: HEADER_BYTES, readers: 0 };
     this.segments.push(segment);
     this.#readRecords(segment, bytes);
   }

@@ -4,7 +4,7 @@
  * faster than one that grows.
  */
 
-import { decodeHeader, encodeHeader, HEADER_BYTES, seal, seedOf } from "./format.ts";
+import { decodeHeader, encodeHeader, HEADER_BYTES, seal, seedOf, VERSION } from "./format.ts";
 import type { SegmentHeader } from "./format.ts";
 import { publish, UNFINISHED, withFile, type LogFile, type LogFolder } from "./folder.ts";
 
@@ -14,6 +14,8 @@ const PAGE_BYTES = 4096;
 
 export interface Segment {
   readonly number: number;
+  /** Its format version. No record is added to a segment of an earlier version, so the build that wrote it cannot misread one. */
+  readonly version: number;
   /** Size of its file in bytes. */
   readonly size: number;
   /** Start value for the checksums of its records. */
@@ -88,7 +90,7 @@ export class Segments {
   async advance(bytes: number): Promise<Segment> {
     this.prepare();
     let segment = await this.#prepared;
-    if (segment === undefined || HEADER_BYTES + bytes > segment.size) {
+    if (segment?.version !== VERSION || HEADER_BYTES + bytes > segment.size) {
       // Replaces the prepared segment, which has no records.
       const size = Math.ceil((HEADER_BYTES + bytes) / PAGE_BYTES) * PAGE_BYTES;
       segment = await this.#make(Math.max(size, this.#settings.segmentBytes()));
@@ -152,7 +154,8 @@ export class Segments {
       }
       const header = encodeHeader({ ...this.#settings.log, number });
       await publish(this.#folder, name, header);
-      return { number, size, seed: seedOf(header), base, end: HEADER_BYTES, readers: 0 };
+      const seed = seedOf(header);
+      return { number, version: VERSION, size, seed, base, end: HEADER_BYTES, readers: 0 };
     });
   }
 
@@ -163,15 +166,20 @@ export class Segments {
   }
 }
 
-/** Rejects with `RAFT_FORMAT_VERSION` if another version has written the log among the files `names`. Call it before any file is changed. */
-export async function verifyLogVersion(folder: LogFolder, names: readonly string[]): Promise<void> {
-  const [first] = segmentNumbers(names);
-  if (first === undefined) return;
-  decodeHeader(
-    await withFile(folder, nameOf(first), (file) =>
-      file.read(0, Math.min(file.size, HEADER_BYTES)),
-    ),
+/**
+ * Rejects with `RAFT_FORMAT_VERSION` if this build cannot read the log among the files `names`. Call it before any file is changed. Resolves
+ * with the version of the last segment, which is the highest one, or with `undefined` if there is no intact header.
+ */
+export async function verifyLogVersion(
+  folder: LogFolder,
+  names: readonly string[],
+): Promise<number | undefined> {
+  const last = segmentNumbers(names).at(-1);
+  if (last === undefined) return undefined;
+  const header = await withFile(folder, nameOf(last), (file) =>
+    file.read(0, Math.min(file.size, HEADER_BYTES)),
   );
+  return decodeHeader(header)?.version;
 }
 
 /** Returns the numbers of the segments among `names`, in ascending order. */

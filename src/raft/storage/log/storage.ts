@@ -17,7 +17,7 @@ import { alreadyOpened, assertContract } from "../checks.ts";
 import { DiskMeter, type SpaceSettings } from "./disk-meter.ts";
 import { readEntries, recoverLog } from "./read-segments.ts";
 import { UNFINISHED_NAME, type LogFolder } from "./folder.ts";
-import { sizeOf } from "./format.ts";
+import { sizeOf, VERSION } from "./format.ts";
 import { Guard } from "./guard.ts";
 import { Segments, verifyLogVersion } from "./segments.ts";
 import { Snapshots } from "./snapshots.ts";
@@ -165,7 +165,8 @@ export class LogStorage implements Storage {
 
     await snapshots.open(state.snapshot, names);
     // A new log gets a record without changes, so that the guard shows if the whole log is lost.
-    if (number === 0) await writer.add({});
+    // So does a log of an earlier version: the record begins a segment, which makes the former build refuse the folder.
+    if (segments.current?.version !== VERSION) await writer.add({});
     await guard.save(writer.number);
     if (this.#meter !== undefined) await this.#meter.start(() => snapshots.sizes);
     const stored = await state.storedState((range) => readEntries(segments, state, range));

@@ -9,7 +9,7 @@ import type { LogState } from "./log-state.ts";
 import type { Segments } from "./segments.ts";
 import { systemClock } from "../../interfaces/clock.ts";
 import { syncChannel } from "../../util/diagnostics-channels.ts";
-import { encodeRecord, entriesOffset, type Change } from "./format.ts";
+import { encodeRecord, entriesOffset, VERSION, type Change } from "./format.ts";
 
 /** Maximum size in bytes of the buffer that records reuse. It grows to the longest one so far. */
 const MAX_BUFFER_BYTES = 1024 * 1024;
@@ -88,7 +88,7 @@ export class Writer {
     const neededFrom = places.count === 0 ? (segment?.base ?? 0) : places.at(0).address;
     const number = this.number + 1;
     let record = encodeRecord(this.#buffer, number, changes);
-    if (segment === undefined || segment.end + record.length > segment.size) {
+    if (segment?.version !== VERSION || segment.end + record.length > segment.size) {
       record = encodeRecord(this.#buffer, number, [{ checkpoint }, ...changes]);
       segment = await segments.advance(record.length);
     }
