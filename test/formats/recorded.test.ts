@@ -43,6 +43,7 @@ import {
   IDENTITY,
   MEMBER,
   plain,
+  PREVIEW,
   RECORDED_AT,
   recordedVersions,
   recordingOf,
@@ -63,6 +64,13 @@ const storageIn = (folder: string) => fileStorage(folder, { segmentBytes: SEGMEN
 
 async function recordsOf(version: string): Promise<Record<string, string>> {
   return await recordsIn((await readBackup(join(ROOT, version, BACKUP))).chunks);
+}
+
+/** Returns the records of a backup as this build restores it. */
+async function restoredRecordsOf(version: string): Promise<Record<string, string>> {
+  const { stateMachine } = kvStore();
+  await restoreBackup(stateMachine, await readBackup(join(ROOT, version, BACKUP)));
+  return await recordsIn(stateMachine.snapshot());
 }
 
 /** Returns a new data folder: a copy of a recorded one, or the result of restoring the recorded backup. */
@@ -98,7 +106,7 @@ async function startMember(folder: string): Promise<{ client: Client; link: Clie
 }
 
 describe.each(versions)("the recording of %s", (version) => {
-  const { messages, handshakes, history, ids, token, ...recording } = recordingOf(version);
+  const { messages, handshakes, history, token, ...recording } = recordingOf(version);
 
   test.each(messages)(
     "the $format $kind is decoded to the same value",
@@ -164,6 +172,18 @@ describe.each(versions)("the recording of %s", (version) => {
     for (const { kind, bytes, answer } of recording.queries)
       expect(await replay.ask(bytes), `query ${kind}`).toMatchObject(answer);
   });
+});
+
+describe.each([PREVIEW, ...versions])("the store's data of %s", (version) => {
+  const { history, ids, ...recording } = recordingOf(version);
+
+  test("its commands give the records of its backup, so a member that replays them agrees with one that has applied them", async () => {
+    const replay = new Replay();
+
+    for (const command of history) await replay.apply(command);
+
+    expect(await recordsIn(replay.machine.snapshot())).toEqual(await restoredRecordsOf(version));
+  });
 
   test.each(FOLDERS)(
     "the folder %s is intact, and has the records of the backup @slow",
@@ -183,7 +203,7 @@ describe.each(versions)("the recording of %s", (version) => {
       const restored = kvStore().stateMachine;
       await restoreBackup(restored, backup);
 
-      expect(await recordsIn(restored.snapshot())).toEqual(await recordsOf(version));
+      expect(await recordsIn(restored.snapshot())).toEqual(await restoredRecordsOf(version));
     },
   );
 
@@ -196,8 +216,11 @@ describe.each(versions)("the recording of %s", (version) => {
       const values = await Promise.all(keys.map(async (key) => (await client.get(key)).value));
       expect(values).toEqual(["grüße!", -1.5, { list: [1, null, true] }, "v", undefined, "v"]);
       expect(await client.use(seats).owner("A1")).toBe("ann");
-      for (const { bytes, answer } of recording.calls)
+      // The clients of the preview cannot connect.
+      for (const { bytes, answer } of version === PREVIEW ? [] : recording.calls)
         expect(await askMember(MEMBER.address, link, bytes)).toMatchObject(answer);
+      await client.use(seats).reserve("B2", "bob");
+      expect(await client.use(seats).owner("B2")).toBe("bob");
       expect(await client.queue("sums").result("done")).toBe(42);
       expect(await client.queue("sums").get("dead")).toMatchObject({
         state: "dead",

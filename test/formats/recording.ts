@@ -21,6 +21,9 @@ import { ManualTimers } from "../support/manual-clock.ts";
 /** This folder has a subfolder for each recorded version. */
 export const ROOT = fileURLToPath(new URL(".", import.meta.url));
 
+/** The folder with the data of commit bbb12643, the build before 0.4.0. Later builds read its data, but do not talk to it. */
+export const PREVIEW = "preview";
+
 /** The data folders of a recording: that of a member, and the result of restoring its backup, which has a snapshot file. */
 export const FOLDERS = ["member", "restored"] as const;
 export const BACKUP = "quorate.backup";
