@@ -38,6 +38,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/replicate/version-file.ts",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
+    "raft/util/file-kinds.ts",
     "raft/util/process-memory.ts",
     "raft/util/typed-text.ts",
   ],
@@ -94,7 +95,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
   "only HTTP, metrics, Keyv, session libraries or the command line call it": `
     raft/node/events: get #name, #publishTurn; raft/tables/records: recordsInSnapshot; raft/util/logging: publicText;
     store/adapters/order: runAlone, idle; store/adapters/sessions: toJSON;
-    store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, exactJson;`,
+    store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, typedFrom, exactJson, bytesFor, bytesInBase64;`,
   "only `connect`, `embed`, `replicate` or the command line call it, in a real process": `
     raft/node/node: turnAtOnce; raft/util/logging: lineLogger, escaping, skipJsonWarning; raft/util/promises: retry;
     store/client/client: connect; store/client/jobs/unhandled-rejections: onUnhandled;

@@ -42,6 +42,16 @@ export function handlerOf(serve: (exchange: Exchange, parsedBody?: unknown) => P
   return Object.assign(handler, { fetch });
 }
 
+/** Returns the path of a request without its query. */
+export function pathOf({ url }: Exchange): string {
+  return url.replace(/\?.*/s, "");
+}
+
+/** Returns whether the method is GET or HEAD. `send` leaves out the body for HEAD. */
+export function isRead({ method }: Exchange): boolean {
+  return method === "GET" || method === "HEAD";
+}
+
 export function fromNode(request: IncomingMessage, response: ServerResponse): Exchange {
   return {
     method: request.method ?? "",

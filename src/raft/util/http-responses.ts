@@ -5,7 +5,7 @@ import type { Socket } from "node:net";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Clock } from "../interfaces/clock.ts";
 import { Scope } from "./scope.ts";
-import { handlerOf, type Exchange } from "./exchange.ts";
+import { handlerOf, isRead, pathOf, type Exchange } from "./exchange.ts";
 import { publicText } from "./logging.ts";
 import { BACKLOG, connectionLimits, limitToOneRequest, WaitingRoom } from "./ports.ts";
 
@@ -86,9 +86,9 @@ export function limitedServer(clock: Clock, handler: RequestListener): Server {
   });
 }
 
-/** Answers a GET request for one of the `paths`, whose functions must not reject. */
+/** Answers GET and HEAD for one of the `paths`, whose functions must not reject. Ignores the query, which probes add against caches. */
 export async function respond(clock: Clock, paths: Paths, exchange: Exchange): Promise<void> {
-  const { method, url } = exchange;
+  const url = pathOf(exchange);
   const path = Object.hasOwn(paths, url) ? paths[url] : undefined;
   const {
     code,
@@ -96,10 +96,10 @@ export async function respond(clock: Clock, paths: Paths, exchange: Exchange): P
     type = "text/plain; charset=utf-8",
   }: Answer = path === undefined
     ? { code: 404, text: "not found\n" }
-    : method === "GET"
+    : isRead(exchange)
       ? await path()
-      : { code: 405, text: "only GET is allowed\n" };
-  const headers = { "content-type": type, ...(code === 405 && { allow: "GET" }) };
+      : { code: 405, text: "only GET and HEAD are allowed\n" };
+  const headers = { "content-type": type, ...(code === 405 && { allow: "GET, HEAD" }) };
   if (text.length <= SMALL_BYTES) return exchange.send(code, headers, text);
   const reading = new Scope(clock).endAfter(READ_WITHIN_MS);
   exchange.send(code, headers, text, reading);

@@ -15,7 +15,7 @@ export interface StandardSchema<Input = unknown, Output = Input> {
 
 interface Verdict {
   readonly value?: unknown;
-  readonly issues?: readonly Issue[] | undefined;
+  readonly issues?: readonly Issue[] | null | undefined;
 }
 
 interface Issue {
@@ -60,7 +60,16 @@ export function parserFor(schema: unknown): Parse {
       const text = `${name} cannot be checked, because its schema is asynchronous or has thrown an error`;
       throw rejection("RAFT_INVALID_COMMAND", `${text}: a schema must return its issues at once`);
     }
-    if (verdict.issues === undefined) return verdict.value;
+    if (!isVerdict(verdict)) {
+      const form = "validate must return { value } or { issues: [{ message }] }";
+      throw rejection("RAFT_INVALID_COMMAND", `${name} cannot be checked by its schema: ${form}`);
+    }
+    // The standard counts any falsy value as a success.
+    if (!verdict.issues) return verdict.value;
+    if (verdict.issues.length === 0) {
+      const text = `${name} does not fit its schema, which has answered with an empty list of issues`;
+      throw invalidData(`${text}: for valid data, it must leave out issues`, []);
+    }
     const issues = Array.from(verdict.issues.slice(0, MAX_ISSUES), issueFrom);
     const texts = issues
       .slice(0, MAX_NAMED_ISSUES)
@@ -76,9 +85,18 @@ export function invalidData(message: string, issues: readonly DataIssue[]): Raft
   return Object.assign(rejection("RAFT_INVALID_COMMAND", message), { issues });
 }
 
+function isVerdict(verdict: unknown): boolean {
+  if (!isObject(verdict)) return false;
+  const { issues } = verdict;
+  if (!issues) return "value" in verdict;
+  const hasMessage = (issue: unknown): boolean =>
+    isObject(issue) && typeof issue["message"] === "string";
+  return Array.isArray(issues) && issues.every(hasMessage);
+}
+
 /** Keeps only what the standard describes. The other fields of an issue can contain the whole input. */
-function issueFrom({ message, path = [] }: Issue): DataIssue {
-  const keys = Array.from(path, (step) => (isObject(step) ? step.key : step));
+function issueFrom({ message, path }: Issue): DataIssue {
+  const keys = Array.from(path ?? [], (step) => (isObject(step) ? step.key : step));
   return {
     message: shortened(message),
     path: keys.map((key) => (typeof key === "number" ? key : shortened(String(key)))),

@@ -12,7 +12,7 @@ import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util
 import type { Rules } from "../../raft/util/check-options.ts";
 import { QUEUE_TIMEOUT_PART, SHED } from "../../raft/util/load-shedding.ts";
 import { Scope } from "../../raft/util/scope.ts";
-import { handlerOf, type Exchange } from "../../raft/util/exchange.ts";
+import { handlerOf, isRead, pathOf, type Exchange } from "../../raft/util/exchange.ts";
 import { hasOwnHost, matcherOf, readBody } from "../util/web.ts";
 import { isOwnCluster, type Context } from "./calls.ts";
 import { FAILURE, failureOf, refusal, type Failure } from "./failures.ts";
@@ -159,7 +159,7 @@ export class Front {
     const held: Held = { bytes: 0, poll: undefined };
     const stranger = this.#refusalOf(exchange);
     if (stranger === undefined && exchange.socket) this.onAdmitted(exchange.socket);
-    const isProbe = exchange.url === "/readyz" && exchange.method === "GET";
+    const isProbe = pathOf(exchange) === "/readyz" && isRead(exchange);
     let [status, body] = [200, ""];
     this.#requests += 1;
     try {
@@ -278,7 +278,7 @@ export class Front {
     };
     if (isLast) headers["connection"] = "close";
     if (status === 401) headers["www-authenticate"] = "Bearer";
-    if (status === 405) headers["allow"] = exchange.url === "/readyz" ? "GET" : "POST";
+    if (status === 405) headers["allow"] = pathOf(exchange) === "/readyz" ? "GET, HEAD" : "POST";
     if (length <= SMALL_BYTES) return exchange.send(status, headers, body);
     this.#bytes += length;
     const reading = new Scope(this.#clock).endAfter(READ_WITHIN_MS);
@@ -293,10 +293,11 @@ export class Front {
 /**
  * Returns the route for a request. Throws unless the request is a JSON POST to a known path. An HTML form cannot send this content type.
  */
-function routeOf({ url, method, headers }: Exchange): Route {
+function routeOf(exchange: Exchange): Route {
+  const { url, method, headers } = exchange;
   const route = PATHS.get(url);
   const code = "RAFT_INVALID_COMMAND";
-  if (url === "/readyz") throw refusal(405, code, "use GET");
+  if (pathOf(exchange) === "/readyz") throw refusal(405, code, "use GET");
   if (route === undefined) {
     const known = [...PATHS.keys()].join(", ");
     throw refusal(404, code, `there is no call ${format(url.slice(0, 100))}: there are ${known}`);

@@ -3,7 +3,7 @@
 import { isUtf8 } from "node:buffer";
 import type { Fields } from "../../raft/codec/rules.ts";
 import { rejection, type RaftError } from "../../raft/errors.ts";
-import { dateFor, dateIn, exactJson, textOf } from "../protocol/plain-data.ts";
+import { bytesInBase64, dateFor, dateIn, exactJson, textOf } from "../protocol/plain-data.ts";
 import { orInvalid, type PlainValue } from "../protocol/values.ts";
 import { format, isObject, oneOf, type Rule, objectFrom } from "../../raft/util/check-options.ts";
 
@@ -227,9 +227,8 @@ function dataFrom(name: string, json: unknown, depth: number): unknown {
   );
 }
 
-/** Decodes base64 strictly. Node skips invalid characters, so a typo would otherwise store the wrong bytes. */
 function bytesIn(name: string, json: unknown): Uint8Array {
-  const bytes = Buffer.from(typeof json === "string" ? json : "", "base64");
-  if (bytes.toString("base64") === json) return bytes;
+  const bytes = bytesInBase64(json);
+  if (bytes !== undefined) return bytes;
   throw invalid(`${name} must be base64 with padding and without line breaks, not ${format(json)}`);
 }

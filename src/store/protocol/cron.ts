@@ -25,8 +25,14 @@ const MAX_OFFSETS = 1_000;
 /** Maximum time to search ahead for an occurrence. Within this time, 29 February falls on each day of the week at least once. */
 const HORIZON = 41 * 366 * DAY;
 
+/**
+ * The names with three letters that mean what people expect. `Intl` reads "BST" as Bangladesh, and "EST" as Panama, which has no summer
+ * time.
+ */
+const SHORT_ZONES = /^(?:UTC|UCT|GMT|CET|EET|MET|WET|HST|PRC|ROC|ROK)$/i;
+
 /** Requires a valid cron expression that occurs at least once. Each reported problem names the invalid field. */
-export const cronRule: Rule = (name, value) => {
+export const storedCronRule: Rule = (name, value) => {
   const fields = fieldsOf(name, value);
   if ("problems" in fields) return fields.problems;
   if (new LocalTimes(fields).after(0) < Infinity) return [];
@@ -34,7 +40,28 @@ export const cronRule: Rule = (name, value) => {
 };
 
 /** Requires the name of a time zone that this version of Node knows. */
-export const timeZoneRule: Rule = must('a time zone such as "Europe/Berlin"', isTimeZone);
+export const storedTimeZoneRule: Rule = must('a time zone such as "Europe/Berlin"', isTimeZone);
+
+/** The rule for a new expression. AWS puts the year last, so each of its fields would be read as the one before it. Its "?" reveals this. */
+export const cronRule: Rule = (name, value) => {
+  const texts = typeof value === "string" ? value.trim().split(/\s+/) : [];
+  const isMisplaced = (text: string, at: number): boolean =>
+    text.includes("?") && at !== texts.length - 3 && at !== texts.length - 1;
+  if (texts.length < 5 || texts.length > 6 || !texts.some(isMisplaced))
+    return storedCronRule(name, value);
+  const problem = `${name} may have "?" only for the day of month or of week, not as in ${format(value)}`;
+  const advice =
+    "six fields begin with the second. If this is from AWS, leave out the year at its end, and write the days of the week as names, because its Sunday is 1";
+  return [texts.length === 6 ? `${problem}: ${advice}` : problem];
+};
+
+/** The rule for a new time zone. */
+export const timeZoneRule: Rule = (name, value) =>
+  typeof value === "string" && /^[a-z]{3}$/i.test(value) && !SHORT_ZONES.test(value)
+    ? [
+        `${name} must be a time zone such as "Europe/London" or "America/New_York", not the abbreviation ${format(value)}, which can mean another place or lack summer time`,
+      ]
+    : storedTimeZoneRule(name, value);
 
 function isTimeZone(value: unknown): boolean {
   // `Intl` also accepts offsets such as "+02:00".
@@ -53,9 +80,12 @@ export class Cron {
   readonly #seconds: readonly number[];
   readonly #zone: TimeZone;
 
-  /** Throws `RAFT_INVALID_OPTION`. */
+  /** Accepts all that a cluster may have stored. Throws `RAFT_INVALID_OPTION`. */
   constructor(expression: string, timeZone: string) {
-    throwIfInvalid([...cronRule("cron", expression), ...timeZoneRule("timeZone", timeZone)]);
+    throwIfInvalid([
+      ...storedCronRule("cron", expression),
+      ...storedTimeZoneRule("timeZone", timeZone),
+    ]);
     const fields = fieldsOf("cron", expression) as CronFields;
     this.#times = new LocalTimes(fields);
     this.#seconds = fields.seconds;

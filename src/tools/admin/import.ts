@@ -12,9 +12,16 @@ import {
   integer,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import { otherKindOf } from "../../raft/util/file-kinds.ts";
 import { partialFailure } from "../../store/client/calls.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";
-import { scheduleCommand, type ScheduleOptions } from "../../store/client/jobs/schedules.ts";
+import {
+  scheduleCommand,
+  scheduleRules,
+  setSchedule,
+  storedScheduleRules,
+} from "../../store/client/jobs/schedules.ts";
+import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
 import type { CollectedWrites, TransactionClient } from "../../store/client/transactions.ts";
 import { encodeCommand } from "../../store/protocol/commands.ts";
 import { MAX_KEY_TTL_MS, migrationRule } from "../../store/protocol/keys.ts";
@@ -60,6 +67,8 @@ const SAMPLES = 10_000;
 /** Number of lines with failed rows that an error names. */
 const NAMED_LINES = 100;
 
+const NO_EXPORT = `the first line of an export must be {"type":"header","format":${EXPORT_FORMAT}}`;
+
 /** Thrown if a migration throws for a row, or returns an invalid row. */
 class FailedRow extends Error {}
 
@@ -90,6 +99,7 @@ export async function importFile(
   path: string,
   { overwrite = false, redrive = false, modules = [], onProgress }: ImportOptions = {},
 ): Promise<ImportCounts> {
+  await checkKind(path);
   const { header, lines, samples } = await checkFile(path, modules);
   // This comes first, because it has a time limit if the cluster does not answer.
   const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
@@ -122,7 +132,7 @@ export async function importFile(
       if (line.type === "schedule") {
         const [name, options] = scheduleIn(line);
         const isKept = !overwrite && schedules.has(name);
-        if (!isKept) await db.schedule(name, options);
+        if (!isKept) await setSchedule(partsOf(db).leases.calls, name, options, rulesFor(header));
         counts[isKept ? "kept" : "schedules"] += 1;
       } else if (item?.kind === "deadLetters" && (!redrive || line.fields["isSuperseded"] === true))
         counts.deadLetters += 1;
@@ -141,6 +151,23 @@ export async function importFile(
   }
 }
 
+/** Throws if the file does not begin like an export. The first flaw in its first line would hide that it is another kind of file. */
+async function checkKind(path: string): Promise<void> {
+  const kind = await otherKindOf(path, "export");
+  if (kind !== undefined) throw rejection("RAFT_INVALID_COMMAND", kind);
+  try {
+    for await (const _ of linesIn(path)) return;
+  } catch (error) {
+    if (!isRaftError(error, "RAFT_INVALID_COMMAND")) throw error;
+    throw rejection("RAFT_INVALID_COMMAND", `${NO_EXPORT}, but ${error.message}`);
+  }
+}
+
+/** The schedules of a cluster are imported as they were stored, even those that a client refuses as misleading. */
+function rulesFor(header: Line["fields"]): typeof scheduleRules {
+  return header["clusterUid"] === undefined ? scheduleRules : storedScheduleRules;
+}
+
 /** Returns the fields of the header, the number of the last line, and one line for each shape of rows. */
 async function checkFile(path: string, modules: readonly Module[]) {
   const samples = new Map<string, Sample>();
@@ -151,7 +178,8 @@ async function checkFile(path: string, modules: readonly Module[]) {
     try {
       if (last?.type === "end") throw new TypeError("the export has ended before it");
       if (line === header) checkHeader(line);
-      else if (line.type === "schedule") encodeCommand(scheduleCommand(...scheduleIn(line)));
+      else if (line.type === "schedule")
+        encodeCommand(scheduleCommand(...scheduleIn(line), rulesFor(header.fields)));
       else if (line.type !== "end" && line.type !== "skipped") {
         const item = itemOf(line, modules);
         if (item === undefined)
@@ -198,7 +226,7 @@ async function checkMigrations(db: Client, samples: Iterable<Sample>): Promise<v
 }
 
 function checkHeader({ type, fields }: Line): void {
-  if (type !== "header") throw new TypeError('the first line must have the type "header"');
+  if (type !== "header") throw new TypeError(NO_EXPORT);
   if (fields["format"] !== EXPORT_FORMAT)
     throw new TypeError(`format must be ${EXPORT_FORMAT}, not ${format(fields["format"])}`);
   const { index = 0, lastToken = index } = fields;

@@ -1,10 +1,11 @@
 /** The lines of an export, and their checks. */
 
+import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { messageOf, rejection, storageFailure } from "../../raft/errors.ts";
 import { format, isObject } from "../../raft/util/check-options.ts";
-import { dateIn, exactJson, plainFrom } from "../../store/protocol/plain-data.ts";
+import { dateIn, typedFrom } from "../../store/protocol/plain-data.ts";
 import type { PlainValue } from "../../store/protocol/values.ts";
 
 export const EXPORT_FORMAT = 1;
@@ -72,13 +73,14 @@ export function dateOfField(name: string, value: unknown): Date | undefined {
   );
 }
 
-const decoder = new TextDecoder("utf8", { fatal: true });
+const decoder = new TextDecoder();
 
 function parsed(number: number, bytes: Buffer): readonly Line[] {
   try {
+    if (!isUtf8(bytes)) throw new TypeError("it is not UTF-8 text: save the file as UTF-8");
     const text = decoder.decode(bytes);
     if (text.trim() === "") return [];
-    const found: unknown = plainFrom(text, exactJson, 0);
+    const found: unknown = typedFrom(text, 0);
     if (!isObject(found)) throw new TypeError("it must be a JSON object");
     const { type, ...fields } = found as Line["fields"];
     return [{ number, bytes, type, fields }];

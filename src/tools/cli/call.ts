@@ -13,8 +13,8 @@ export interface Answer {
   readonly text?: string | undefined;
   /** A negative result. It is printed to the standard error instead of `text`, and the exit code is 1. */
   readonly problem?: string | undefined;
-  /** Whether `text` is a stored value, which a pipe must get unchanged. */
-  readonly isValue?: boolean;
+  /** A stored value. A pipe or a file gets it unchanged, instead of `text`. */
+  readonly exact?: string | Uint8Array;
   readonly exitCode?: number;
 }
 
@@ -51,10 +51,10 @@ export async function call<Client extends { close(): Promise<void> }>(
     await client.close();
   }
   if (answer === undefined) return;
-  const { json, text, isValue = false, problem, exitCode = problem === undefined ? 0 : 1 } = answer;
+  const { json, text, exact, problem, exitCode = problem === undefined ? 0 : 1 } = answer;
   if (flags.json) print(JSON.stringify(json));
   else if (problem !== undefined) printError(problem);
-  else if (text !== undefined) (isValue ? printValue : print)(text);
+  else if (text !== undefined) printValue(text, exact);
   if (exitCode !== 0) throw new Exit(exitCode);
 }
 

@@ -9,6 +9,7 @@ import { randomUUID } from "node:crypto";
 import { once, type EventEmitter } from "node:events";
 import { styleText } from "node:util";
 import { visible } from "../../raft/util/logging.ts";
+import { UsageError } from "./failures.ts";
 
 const ESCAPE = "\u001b";
 
@@ -33,10 +34,24 @@ export function printLog(line: string): void {
   process.stderr.write(forTerminal(line));
 }
 
-/** Prints a value. A pipe or a file gets it unchanged. */
-export function printValue(text: string): void {
-  if (process.stdout.isTTY) print(text);
-  else process.stdout.write(`${text}\n`);
+/** Prints a text. If there is an `exact` value, a pipe or a file gets that instead, without a line end. */
+export function printValue(text: string, exact?: string | Uint8Array): void {
+  if (exact === undefined || process.stdout.isTTY) print(text);
+  else process.stdout.write(exact);
+}
+
+/** Reads the whole standard input. Throws `UsageError` if it is a terminal, or has more than `maxBytes`. */
+export async function readInput(maxBytes: number): Promise<Buffer> {
+  if (process.stdin.isTTY)
+    throw new UsageError("with -, the standard input must be a file or a pipe");
+  const chunks: Buffer[] = [];
+  let length = 0;
+  for await (const chunk of process.stdin as AsyncIterable<Buffer>) {
+    if ((length += chunk.length) > maxBytes)
+      throw new UsageError(`the standard input is too large: it has more than ${maxBytes} bytes`);
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
 }
 
 /** Writes data unchanged to a pipe or a file, as fast as it is read. Returns its length. The process fails if the reader ends early. */

@@ -230,7 +230,7 @@ test("the commands find a running member through its folder, but not a killed on
   vi.stubEnv("QUORATE_DATA", data);
   onTestFinished(() => void vi.unstubAllEnvs());
 
-  expect(await quorate("kv", "get", "key")).toMatchObject({ code: 0, stdout: "found\n" });
+  expect(await quorate("kv", "get", "key")).toMatchObject({ code: 0, stdout: "found" });
   const { pid } = spawnSync(process.execPath, ["--version"]);
   writeFileSync(join(data, "member"), JSON.stringify({ ...readMemberInfo(data), pid }));
   expect(clientSettings({}).endpoints).toEqual(DEFAULT_ENDPOINTS);

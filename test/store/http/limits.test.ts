@@ -139,6 +139,8 @@ test("a server with a token accepts any Host, and refuses other callers before t
     expect(await statusWith(wrong)).toBe(401);
   expect(await statusOn(await front.begin("keys/put", "", 100))).toBe(401);
   expect((await front.send("GET", "/readyz")).status).toBe(200);
+  expect((await front.send("GET", "/readyz?t=1")).status).toBe(200);
+  expect((await fetch(`${front.url}/readyz`, { method: "HEAD" })).status).toBe(200);
 });
 
 test("a server refuses a short token without quoting it, and an open address without TLS and a token (http rule 10)", async () => {

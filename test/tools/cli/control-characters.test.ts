@@ -111,7 +111,7 @@ test("store rule 109: kv get prints the exact value to a pipe, and escapes it fo
   onTestFinished(() => void (process.stdout.isTTY = isTTY));
 
   process.stdout.isTTY = false;
-  expect((await run("kv", "get", EVIL)).stdout).toBe(`${EVIL}\n`);
+  expect((await run("kv", "get", EVIL)).stdout).toBe(EVIL);
   process.stdout.isTTY = true;
   expect((await run("kv", "get", EVIL)).stdout).toBe(`${SHOWN.replace("\\n\\t", "\n\t")}\n`);
 });

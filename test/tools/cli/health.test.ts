@@ -66,12 +66,21 @@ test("a member is alive as soon as its process works, and ready when it has caug
   expect(await ask(health, "/readyz")).toMatch(/^503 /);
 });
 
+test("the server for health checks answers HEAD, and ignores a query", async () => {
+  const health = await listen();
+  expect(await ask(health, "/healthz", "HEAD")).toBe("200 ");
+  expect(await ask(health, "/metrics", "HEAD")).toBe("200 ");
+  expect(await ask(health, "/healthz?verbose")).toBe("200 ok\n");
+  expect(await ask(health, "/readyz?t=1")).toMatch(/^503 not ready/);
+  expect(await ask(health, "/metrics?x")).toMatch(/^200 /);
+});
+
 test("the server for health checks refuses other paths and methods, and long headers", async () => {
   const health = await listen();
   expect(await ask(health, "/")).toBe("404 not found\n");
   expect(await ask(health, "/constructor")).toBe("404 not found\n");
-  expect(await ask(health, "/healthz?verbose")).toBe("404 not found\n");
-  expect(await ask(health, "/healthz", "POST")).toBe("405 only GET is allowed\n");
+  expect(await ask(health, "/other?/healthz")).toBe("404 not found\n");
+  expect(await ask(health, "/healthz", "POST")).toBe("405 only GET and HEAD are allowed\n");
   const socket = connect(health.port, "127.0.0.1");
   socket.write(`GET /healthz HTTP/1.1\r\nhost: a\r\nlong: ${"x".repeat(5000)}\r\n\r\n`);
   expect(await text(socket)).toMatch(/^HTTP\/1\.1 431 /);

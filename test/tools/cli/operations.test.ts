@@ -158,7 +158,7 @@ describe("the documented commands for hosts", () => {
         wipe("n1");
         expect(await execute(bootstrap)).toContain("quorate members add");
         await launch("n1", "124");
-        expect(await execute("quorate kv get greeting")).toBe("hello\n");
+        expect(await execute("quorate kv get greeting")).toBe("hello");
       }
       expect([...tasks.keys()]).toEqual([]);
     },
@@ -308,7 +308,7 @@ describe("the documented commands for Kubernetes", () => {
 
       for (const text of ["--without-leader", "--copies"]) {
         await follow(text);
-        expect(await pods.kubectl("quorate kv get greeting")).toBe("hello\n");
+        expect(await pods.kubectl("quorate kv get greeting")).toBe("hello");
       }
       await pods.probe("liveness", "quorate-2");
     },

@@ -59,7 +59,7 @@ test("a cluster with TLS serves clients and the dashboard with a valid certifica
     code: 0,
   });
   expect(await quorate("kv", "get", "k", ...tls("client"), ...endpoints)).toMatchObject({
-    stdout: "v\n",
+    stdout: "v",
   });
   const certified = [...tls("client"), ...endpoints];
   const [readOnly, writable] = await Promise.all([

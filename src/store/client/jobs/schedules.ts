@@ -10,7 +10,7 @@ import {
 } from "../../../raft/util/check-options.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import { rejection } from "../../../raft/errors.ts";
-import { cronRule, timeZoneRule } from "../../protocol/cron.ts";
+import { cronRule, storedCronRule, storedTimeZoneRule, timeZoneRule } from "../../protocol/cron.ts";
 import type { PlainValue } from "../../protocol/values.ts";
 import { problemOfTimes, scheduleCommands } from "../../protocol/schedules.ts";
 import type { SetScheduleCommand } from "../../protocol/schedules.ts";
@@ -38,7 +38,7 @@ interface ScheduleTimes extends CallOptions {
   readonly cron?: string | undefined;
   /** Interval in milliseconds, at least 1,000, as an alternative to `cron`. Occurrences fall on multiples of the interval since 1970. */
   readonly everyMs?: number | undefined;
-  /** The name of the time zone of `cron`, such as `"Europe/Berlin"`. Default `"UTC"`. */
+  /** The name of the time zone of `cron`, such as `"Europe/Berlin"`, and not an abbreviation such as `"BST"`. Default `"UTC"`. */
   readonly timeZone?: string | undefined;
   /**
    * With `"skip"`, an occurrence adds no job while the previous job is waiting or running. With `"allow"`, an occurrence adds a job
@@ -64,13 +64,21 @@ export const scheduleRules: Rules<keyof ScheduleOptions> = {
   catchUpMs: rulesOfCommand.catchUpMs,
 };
 
+/** The rules for a schedule that a cluster has had before. */
+export const storedScheduleRules: typeof scheduleRules = {
+  ...scheduleRules,
+  cron: storedCronRule,
+  timeZone: storedTimeZoneRule,
+};
+
 /** Creates or replaces a schedule. */
 export async function setSchedule(
   calls: StoreCalls,
   name: string,
   options: AnyOptions,
+  rules: typeof scheduleRules = scheduleRules,
 ): Promise<void> {
-  const command = scheduleCommand(name, options);
+  const command = scheduleCommand(name, options, rules);
   const { signal, timeoutMs } = options;
   const { result } = await calls.call(command, { signal, timeoutMs });
   if (result.status !== "full") return;
@@ -84,9 +92,13 @@ export async function setSchedule(
 type AnyOptions = ScheduleTimes & { readonly queue: Named; readonly data?: unknown };
 
 /** Returns the command that sets a schedule. Throws if the name or an option is invalid. */
-export function scheduleCommand(name: string, options: AnyOptions): SetScheduleCommand {
+export function scheduleCommand(
+  name: string,
+  options: AnyOptions,
+  rules: typeof scheduleRules = scheduleRules,
+): SetScheduleCommand {
   checkName(name);
-  checkOptions(options, scheduleRules, ["queue"]);
+  checkOptions(options, rules, ["queue"]);
   const problem = problemOfTimes(options);
   if (problem !== undefined) throwIfInvalid([problem]);
   if (options.everyMs !== undefined) checkZoneOfInterval(options.timeZone);

@@ -1,5 +1,6 @@
 /** `quorate kv`: a single call to the key-value store, or a watch. */
 
+import { isUtf8 } from "node:buffer";
 import type { Command } from "commander";
 import { connect, MAX_KEY_TTL_MS, valueToJson } from "../../../index.ts";
 import type {
@@ -15,7 +16,7 @@ import { visible } from "../../../raft/util/logging.ts";
 import { asClient, dataFrom, integerOption } from "../arguments.ts";
 import { call, type Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
-import { abortOn, print, tabbed } from "../terminal.ts";
+import { abortOn, print, readInput, tabbed } from "../terminal.ts";
 
 /** Options of the actions that write a value. */
 interface WriteFlags {
@@ -28,6 +29,9 @@ interface WriteFlags {
 }
 
 type Run = (work: (client: Client) => Promise<Answer | undefined>) => Promise<void>;
+
+/** Number of bytes from which the standard input is not read further. JSON can need six times the size of the largest value. */
+const INPUT_BYTES = 8 * 2 ** 20;
 
 const LOCAL = "read what the responding member has applied, which may be out of date";
 const JSON_VALUE = "the value is JSON: a number, an object, an array, true, false or null";
@@ -43,18 +47,18 @@ find out whether the write was applied, it says so. Put a key or a value that be
   parent
     .command("get <KEY>")
     .description(
-      "print the value, unchanged unless the output is a terminal; exit code 1 if the key does not exist",
+      "print the value; a pipe or a file gets its exact bytes, without a line end; exit code 1 if the key does not exist",
     )
     .option("--local", LOCAL)
     .action((key, { local }) => run((client) => get(client, key, local)));
   parent
     .command("put <KEY> <VALUE>")
-    .description("set the value")
+    .description("set the value; - reads it from the standard input")
     .option("--json-value", JSON_VALUE)
     .addOption(ttl)
     .action((key, text, flags) =>
       run(async (client) =>
-        written(key, await client.put(key, valueFrom(text, flags), putOptions(flags))),
+        written(key, await client.put(key, await newValueFrom(text, flags), putOptions(flags))),
       ),
     );
   parent
@@ -119,7 +123,7 @@ async function get(client: Client, key: string, isLocal = false): Promise<Answer
     return { problem, json: { key, value: null, modifiedIndex, index } };
   }
   const json = { key, value: jsonOf(value), modifiedIndex, expiresInMs, index };
-  return { text: textOf(value), isValue: true, json };
+  return { text: textOf(value), exact: value instanceof Uint8Array ? value : textOf(value), json };
 }
 
 async function remove(client: Client, key: string): Promise<Answer> {
@@ -142,7 +146,7 @@ async function compareAndSet(
 ): Promise<Answer> {
   if ((text === undefined) !== (flags.delete === true))
     throw new UsageError("kv cas needs either a VALUE or --delete", "kv cas");
-  const value = text === undefined ? undefined : valueFrom(text, flags);
+  const value = text === undefined ? undefined : await newValueFrom(text, flags);
   const expectation = expectationFrom(flags);
   return written(key, await client.compareAndSet(key, expectation, value, putOptions(flags)));
 }
@@ -240,6 +244,15 @@ function expectationFrom(options: WriteFlags): Expectation {
     `kv cas needs exactly one of --expect, --expect-absent and --expect-index, got ${given.length}`,
     "kv cas",
   );
+}
+
+/** Returns the value that an operand stands for. The standard input becomes a text if it is UTF-8, and bytes otherwise. */
+async function newValueFrom(operand: string, options: WriteFlags): Promise<PlainValue> {
+  if (operand !== "-") return valueFrom(operand, options);
+  const bytes = await readInput(INPUT_BYTES);
+  if (options.jsonValue !== true) return isUtf8(bytes) ? bytes.toString() : bytes;
+  if (isUtf8(bytes)) return valueFrom(new TextDecoder().decode(bytes), options);
+  throw new UsageError("with --json-value, the standard input must be UTF-8 text");
 }
 
 function valueFrom(text: string, options: WriteFlags): PlainValue {

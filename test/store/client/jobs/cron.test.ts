@@ -2,8 +2,9 @@
 // @module-tag slow
 
 import { expect, onTestFinished, test } from "vitest";
-import { Client } from "../../../../src/store/client/client.ts";
+import { Client, partsOf } from "../../../../src/store/client/client.ts";
 import type { CronJob, CronOptions } from "../../../../src/store/client/jobs/cron.ts";
+import { scheduleCommand } from "../../../../src/store/client/jobs/schedules.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { World } from "../../support/world.ts";
@@ -77,6 +78,48 @@ test("the expression is in the given time zone, and the id has the time in UTC",
   void service.instance().cron("a/b", "0 7 * * *", ({ id }) => ids.push(id), options);
   await service.visit("01:30", "07:00");
   expect(ids).toEqual(["a/b/2030-01-01T01:30Z"]);
+});
+
+test("expressions of AWS and abbreviated time zones are refused, and the advice works", async () => {
+  const service = await start();
+  const db = service.instance();
+  const declare = (cron: string, timeZone?: string) => () =>
+    void db.cron("noon", cron, service.note, { timeZone });
+  for (const cron of ["0 12 * * ? *", "0 18 ? * 2-6 *", "0/15 * * * ? *", "0 9 ? * MON *"])
+    expect(declare(cron)).toThrow(/AWS.* year/);
+  expect(declare("? 12 * * *")).toThrow('"?" only for the day');
+  for (const zone of ["BST", "IST", "cst", "EST", "PST", "AST"])
+    expect(declare("0 12 * * *", zone)).toThrow(`not the abbreviation "${zone}"`);
+  const schedule = { cron: "0 12 * * ? *", timeZone: "BST", queue: "mail" };
+  await expect(db.schedule("noon", schedule)).rejects.toMatchObject({
+    code: "RAFT_INVALID_OPTION",
+    message: expect.stringMatching(/AWS.*abbreviation/s),
+  });
+  for (const timeZone of ["UTC", "GMT", "CET", "Japan", "EST5EDT", "Etc/UTC"])
+    scheduleCommand("a", { cron: "0 0 12 ? * MON", timeZone, queue: "mail" });
+
+  declare("0 12 * * ?", "Europe/London")();
+  await service.visit("00:12", "12:00");
+  expect(service.runs).toEqual(["12:00 #1"]);
+});
+
+test("stored schedules that a client would refuse occur as before", async () => {
+  const service = await start();
+  const db = service.instance();
+  const stored = { a: { cron: "0 12 * * ? *" }, b: { cron: "0 7 * * *", timeZone: "BST" } };
+  for (const [name, times] of Object.entries(stored)) {
+    const command = scheduleCommand(name, { cron: "@daily", queue: "mail", overlap: "allow" });
+    await service.clock.settle(partsOf(db).leases.calls.call({ ...command, ...times }));
+  }
+
+  await service.visit("00:12", "01:00", "01:12");
+
+  const { jobs } = await service.clock.settle(db.queue("mail").list({ state: "waiting" }));
+  expect(jobs.map(({ id }) => id)).toEqual([
+    "a/2030-01-01T00:12Z",
+    "a/2030-01-01T01:12Z",
+    "b/2030-01-01T01:00Z",
+  ]);
 });
 
 test("another instance repeats the occurrence of an instance that has died, and its writes count once", async () => {

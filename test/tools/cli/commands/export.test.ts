@@ -1,7 +1,7 @@
 /** Tests of `quorate export` and `import`, and of backups in pipes and folders. */
 // @module-tag slow
 
-import { execFile, spawn } from "node:child_process";
+import { execFile, execFileSync, spawn } from "node:child_process";
 import { once } from "node:events";
 import { readdirSync, readFileSync, statSync, utimesSync, writeFileSync } from "node:fs";
 import { createConnection, createServer } from "node:net";
@@ -10,6 +10,7 @@ import { pipeline } from "node:stream";
 import { buffer, text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { gzipSync, zstdCompressSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
 import { connect, workflow, type Client } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
@@ -249,6 +250,78 @@ test("data that is not one line of JSON is exported as a reader gets it, and for
 
   const data = lines.map((line) => JSON.stringify((JSON.parse(line) as { data: unknown }).data));
   expect(data).toEqual([JSON.stringify(forged), '{"z":1,"a":2}', JSON.stringify(forged)]);
+});
+
+test("values pass through kv put and kv get unchanged", async () => {
+  const { db, at } = await startStore();
+  const values = ["\uFEFFtwo\r\nlines é\n", "", "-", Uint8Array.of(0x89, 0, 0xff, 10)];
+  for (const value of values) {
+    const bytes = Buffer.from(value);
+    expect(await piped(bytes, "kv", "put", "k", "-", ...at)).toMatchObject({ code: 0 });
+    expect((await db.get("k")).value).toEqual(value);
+    expect((await piped("", "kv", "get", "k", ...at)).stdout).toEqual(bytes);
+  }
+
+  const expectation = ["--expect-absent", "--json-value"];
+  await piped('\uFEFF{"a":1}\r\n', "kv", "cas", "j", "-", ...expectation, ...at);
+  expect((await db.get("j")).value).toEqual({ a: 1 });
+  const large = await piped("x".repeat(2 ** 20 + 1), "kv", "put", "k", "-", ...at);
+  expect([large.code, large.stderr]).toEqual([2, expect.stringContaining("1048576")]);
+});
+
+test("bytes that are not plain base64, or have other fields, are refused with their place", async () => {
+  const store = await startStore();
+  for (const [json, problem] of [
+    ['{"$bytes":"data:image/png;base64,AAEC"}', "must be base64"],
+    ['[{"\\u0024bytes":"AA EC"}]', "must be base64"],
+    ['{"$bytes":5}', "must be base64"],
+    ['{"a":{"$bytes":"AAEC","name":"a.png"}}', "must have no other field"],
+  ] as const) {
+    const file = fileWith(store, [`{"type":"key","key":"k","value":${json}}`]);
+    await expect(importFile(store.db, file)).rejects.toThrow(new RegExp(`^line 2 .*${problem}`));
+    const put = await quorate("kv", "put", "k", json, "--json-value", ...store.at);
+    expect([put.code, put.stderr]).toEqual([2, expect.stringContaining(problem)]);
+  }
+  expect((await store.db.get("k")).value).toBeUndefined();
+});
+
+test("a file of another kind is named as such, and the advice for it works (not Windows: gzip)", async () => {
+  const { db, folder, at } = await startStore();
+  await db.put("k", "v");
+  const [backup, path] = [join(folder, "backup"), join(folder, "file")];
+  await quorate("backup", backup, ...at);
+  const [saved, exported] = [readFileSync(backup), (await piped("", "export", ...at)).stdout];
+  const etcd = '{"header":{"cluster_id":14841639068965178418},"kvs":[{"key":"YQ=="}]}';
+  const errorOf = async (content: Buffer | string, ...command: readonly string[]) => {
+    writeFileSync(path, content);
+    return (await quorate(...command, path, ...at)).stderr;
+  };
+
+  const gzip = /is compressed with gzip: unpack it first, with "gzip -dc"/;
+  expect(await errorOf(gzipSync(saved), "backup", "--check")).toMatch(gzip);
+  expect(await errorOf(gzipSync(exported), "import")).toMatch(gzip);
+  expect(await errorOf(zstdCompressSync(saved), "export", "--backup")).toContain('"zstd -dc"');
+  expect(await errorOf(exported, "backup", "--check")).toContain('"quorate import"');
+  expect(await errorOf(saved, "import")).toContain('"quorate export --backup"');
+  expect(await errorOf(etcd, "import")).toContain("is the JSON of etcdctl");
+  expect(await errorOf(etcd.replaceAll("{", "{\n "), "import")).toContain("is the JSON of etcdctl");
+  expect(await errorOf("key,value\na,1", "import")).toContain('must be {"type":"header"');
+  expect(await errorOf(Buffer.from(`\uFEFF${etcd}`, "utf16le"), "import")).toContain("not UTF-8");
+
+  const unpacked = execFileSync("gzip", ["-dc"], { input: gzipSync(saved) });
+  const converted = await piped(unpacked, "export", "--backup", "-");
+  expect(await piped(converted.stdout, "import", "-", ...at)).toMatchObject({ code: 0 });
+});
+
+test("an import keeps the schedules of a cluster, but refuses misleading ones in a file of your own", async () => {
+  const store = await startStore();
+  const times = { cron: "0 12 * * ? *", timeZone: "BST" };
+  const lines = [{ type: "schedule", name: "old", queue: "mail", ...times }];
+  await expect(importFile(store.db, fileWith(store, lines))).rejects.toThrow(/^line 2 .*AWS/);
+
+  await importFile(store.db, fileWith(store, lines, { clusterUid: "other" }));
+
+  expect(await store.db.listSchedules()).toMatchObject([times]);
 });
 
 test("an export of version 0.3.0 is imported", async () => {

@@ -56,7 +56,7 @@ test("store rule 170: the output for a date can be written again, and jobs show 
   await client.put("dated", value);
   await client.queue("dated").enqueue(value, { id: "a" });
 
-  expect((await kv("get", "dated")).stdout).toBe(`${text}\n`);
+  expect((await kv("get", "dated")).stdout).toBe(text);
   await kv("put", "dated", `[${text}]`, "--json-value");
   const shown = await quorate("jobs", "show", "dated", "a", "--json", "--endpoints", endpoints);
 
@@ -73,7 +73,7 @@ test("a key can be read after it was put, until it is deleted @slow", async () =
     stdout: expect.stringMatching(/^ok, at log index \d+\n$/),
     stderr: "",
   });
-  expect(await kv("get", "a key")).toEqual({ code: 0, stdout: "a value\n", stderr: "" });
+  expect(await kv("get", "a key")).toEqual({ code: 0, stdout: "a value", stderr: "" });
   const gone = await kv("delete", "a key");
   expect(gone).toMatchObject({
     code: 0,
@@ -99,12 +99,12 @@ test("kv put stores a number with --json-value, and text without it", async () =
 test("kv put stores JSON with --json-value, and get and cas use the same form", async () => {
   await kv("put", "user", '{ "name": "Ann", "key": { "$bytes": "AQ==" } }', "--json-value");
   const text = '{"key":{"$bytes":"AQ=="},"name":"Ann"}';
-  expect(await kv("get", "user")).toMatchObject({ stdout: `${text}\n` });
+  expect(await kv("get", "user")).toMatchObject({ stdout: text });
   expect(await json("get", "user")).toMatchObject({ value: JSON.parse(text) });
   expect(await kv("cas", "user", "null", "--expect", text, "--json-value")).toMatchObject({
     code: 0,
   });
-  expect(await kv("get", "user")).toMatchObject({ code: 0, stdout: "null\n" });
+  expect(await kv("get", "user")).toMatchObject({ code: 0, stdout: "null" });
   expect(await kv("put", "user", "{", "--json-value")).toMatchObject({ code: 2 });
 });
 
@@ -530,7 +530,7 @@ test("every member answers a local read on its own @slow", async () => {
       .poll(async () => await appliedAt(endpoint), { timeout: LONG_TIMEOUT_MS })
       .toBeGreaterThanOrEqual(index);
     const { stdout } = await quorate("kv", "get", "everywhere", "--local", "--endpoints", endpoint);
-    expect(stdout).toBe("yes\n");
+    expect(stdout).toBe("yes");
   }
 });
 

@@ -68,7 +68,7 @@ test("--members adds members to an existing cluster, and Ctrl-C stops all of the
   const { program, basePort, pids } = await start("--data", folder, "--members", "3");
   await program.shows(/Adding n2, n3 to the cluster of n1\.\n/);
   await program.shows(/The cluster has 3 members now\.\n/);
-  await expect.poll(() => localValue(basePort + 2)).toBe("v\n");
+  await expect.poll(() => localValue(basePort + 2)).toBe("v");
   expect(pids.map(isRunning)).toEqual([true, true, true]);
 
   program.signal("SIGINT");
@@ -92,7 +92,7 @@ test("--members says how to remove members, and the last one stops if quorate st
   await program.shows(
     /n2 was removed from the cluster\. Its data is no longer needed: delete .*n2\n/,
   );
-  expect(await localValue(basePort)).toBe("v\n");
+  expect(await localValue(basePort)).toBe("v");
 
   program.signal("SIGKILL");
   await program.ended;
@@ -199,7 +199,7 @@ test("a member that has lost its data takes part again with its former data, or 
     await rename(aside, data);
   });
   const [, again] = await program.shows(/n2 was restarted \(pid (\d+)\)/);
-  await expect.poll(() => localValue(basePort + 1)).toBe("v\n");
+  await expect.poll(() => localValue(basePort + 1)).toBe("v");
 
   await killWhile(Number(again), () => rm(data, { recursive: true }));
   await program.shows(/n2 was restarted[^]*n2 was restarted/);
@@ -207,7 +207,7 @@ test("a member that has lost its data takes part again with its former data, or 
     code: 0,
     stdout: "n2 is a member again, with its new disk.\nThe members are n1, n2, n3.\n",
   });
-  await expect.poll(() => localValue(basePort + 1)).toBe("v\n");
+  await expect.poll(() => localValue(basePort + 1)).toBe("v");
   program.signal("SIGTERM");
   expect(await program.ended).toMatchObject({ code: 0 });
 });
