@@ -1,7 +1,7 @@
 /** A storage on an abstract-level database. It uses only names that `quorate/raft` exports, so it is also an example. */
 
 import { constants, existsSync, writeSync } from "node:fs";
-import { open, type FileHandle } from "node:fs/promises";
+import { chmod, open, type FileHandle } from "node:fs/promises";
 import { join } from "node:path";
 import { RaftError } from "../errors.ts";
 import type { Storage } from "../interfaces/storage.ts";
@@ -43,6 +43,8 @@ const inUse = new WeakMap<object, Set<string>>();
  * LevelDB silently drops a damaged part of its log, so a member could forget its vote. A file `guard` in its folder therefore counts the
  * writes, and the start fails with `RAFT_CORRUPT` if the database has fewer.
  *
+ * The start gives the folder of the database the mode 700, so that only its owner can read the log.
+ *
  * If a worker thread creates the database, import `level` in the main thread, too. Otherwise Node unloads LevelDB when the worker ends,
  * although its compaction thread may still run.
  */
@@ -65,8 +67,11 @@ export function levelStorage(db: LevelDatabase): Storage {
   async function checkGuard(): Promise<void> {
     writes = countIn((await get([WRITES]))[0]);
     if (root.supports?.permanence === false) return;
-    const path = join(folderOf(root), `guard${Buffer.from(prefix).toString("hex")}`);
-    guard = await open(path, constants.O_RDWR | constants.O_CREAT);
+    const folder = folderOf(root);
+    // LevelDB creates its files with the umask, so the folder must keep other users out. Only its owner can change it, and not on each file system.
+    await chmod(folder, 0o700).catch(() => undefined);
+    const path = join(folder, `guard${Buffer.from(prefix).toString("hex")}`);
+    guard = await open(path, constants.O_RDWR | constants.O_CREAT, 0o600);
     const acknowledged = countIn(await guard.readFile());
     if (Number.isNaN(acknowledged))
       throw new RaftError("RAFT_CORRUPT", `${path} is damaged, or belongs to another storage`);

@@ -1,4 +1,4 @@
-import { readdir, readFile, rm, writeFile } from "node:fs/promises";
+import { chmod, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { Level } from "level";
 import { describe, expect, onTestFinished, test } from "vitest";
@@ -107,6 +107,16 @@ const unknown = async (permanence: boolean) =>
   });
 
 describe("levelStorage", () => {
+  test.each(["new", "public"])("lets only the owner into a %s folder", async (kind) => {
+    const parent = await temporaryFolder();
+    await chmod(parent, 0o755);
+    const folder = kind === "new" ? join(parent, "log") : parent;
+
+    await open(levelIn(folder).sublevel("raft"));
+
+    expect((await stat(folder)).mode & 0o777).toBe(0o700);
+  });
+
   test("refuses a sublevel that is in use through another object", async () => {
     const db = levelIn(await temporaryFolder());
     const first = await open(db.sublevel("a"));
