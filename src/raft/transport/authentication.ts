@@ -15,7 +15,9 @@ import { parseIdentity, secretsIn, TOKEN_PREFIX, type Secret } from "./tokens.ts
 import {
   callerIn,
   certificatesIn,
+  cleanPem,
   hasName,
+  problemOfTrust,
   secureContextFrom,
   secureContextOptions,
   tlsRule,
@@ -332,11 +334,14 @@ function load({ secret, tls, revoked = [] }: MemberCredentials, side: "member" |
   ];
   throwIfInvalid(problems.filter((problem) => typeof problem === "string"));
   // The caller may change its objects later, and a `Buffer` would arrive in a thread as a `Uint8Array`.
-  const pem = tls && { cert: String(tls.cert), key: String(tls.key), ca: String(tls.ca) };
+  const pem = tls && cleanPem(tls);
+  const context = pem && secureContextFrom(pem);
+  const distrust = pem && problemOfTrust(pem, side);
+  if (distrust !== undefined) throwIfInvalid([distrust]);
   return {
     credentials: { secret: secret && [secret].flat().join("\n"), tls: pem, revoked: [...revoked] },
     secrets,
-    context: pem ? secureContextFrom(pem) : secret ? createSecureContext(WITH_SECRET) : undefined,
+    context: context ?? (secret ? createSecureContext(WITH_SECRET) : undefined),
     issuers: [...secrets.map(({ id }) => id), ...authorities.map((each) => each.fingerprint256)],
   };
 }

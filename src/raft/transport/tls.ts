@@ -73,14 +73,62 @@ export function hasName(certificate: X509Certificate, name: string): boolean {
 
 /** Returns all certificates in a PEM text. Throws `RAFT_INVALID_OPTION` if one is damaged. */
 export function certificatesIn(text: string | Buffer): readonly X509Certificate[] {
-  const blocks = String(text).match(
-    /-----BEGIN [\w ]*CERTIFICATE-----[^-]*(?:-----END [\w ]+-----)?/g,
-  );
   try {
-    return (blocks ?? []).map((block) => new X509Certificate(block));
+    return blocksIn(text).map((block) => new X509Certificate(block));
   } catch (cause) {
     throw unusable(cause);
   }
+}
+
+/** Returns the options as texts in which each PEM block has its own lines. OpenSSL silently stops at two blocks that share a line. */
+export function cleanPem({ cert, key, ca }: TlsOptions): Record<keyof TlsOptions, string> {
+  const clean = (text: string | Buffer): string =>
+    String(text).replaceAll(
+      /(?<=[^\n])(?=-----BEGIN )|(?<=-----END [\w ]+-----)(?=[^\r\n])/g,
+      "\n",
+    );
+  return { cert: clean(cert), key: clean(key), ca: clean(ca) };
+}
+
+/**
+ * Returns why no connection could succeed with these authorities. Members must accept each other, so a member's own chain must lead to one
+ * of them. A client may have another issuer than the members. Dates are left to `expiryOf`, because the clock can be wrong at a start.
+ */
+export function problemOfTrust(
+  { cert, ca }: TlsOptions,
+  side: "member" | "client",
+): string | undefined {
+  const authorities = certificatesIn(ca);
+  const blocks = blocksIn(ca);
+  // Only OpenSSL is known to need a root, or a certificate that is marked as trusted.
+  const takesAny = "bun" in process.versions || "deno" in process.versions;
+  const isAnchor = (each: X509Certificate, at: number): boolean =>
+    takesAny || each.subject === each.issuer || blocks[at]?.includes("TRUSTED CERT") === true;
+  const chain = certificatesIn(cert);
+  const reached = new Set(side === "member" ? chain.slice(0, 1) : authorities);
+  for (const each of reached)
+    for (const issuer of [...chain, ...authorities])
+      if (each.issuer === issuer.subject && each.verify(issuer.publicKey)) reached.add(issuer);
+  const isReached = ({ raw }: X509Certificate) => [...reached].some((each) => each.raw.equals(raw));
+  if (authorities.some((each, at) => isReached(each) && isAnchor(each, at))) return undefined;
+  const top = [...reached].at(-1);
+  const intermediate = authorities.findLast((each) => each.ca && isReached(each));
+  if (intermediate === undefined)
+    return `tls.ca does not contain the authority ${nameIn(top?.issuer)}, which has issued the certificate of this member: add it to tls.ca. If it is an intermediate, append it to tls.cert`;
+  return (
+    `tls.ca has the intermediate authority ${nameIn(intermediate.subject)}, but not its root ${nameIn(intermediate.issuer)}. To trust only the intermediate, ` +
+    'use the output of "openssl x509 -in FILE -addtrust serverAuth -addtrust clientAuth -trustout" as tls.ca. Adding the root would admit everyone who has a certificate under that root'
+  );
+}
+
+function blocksIn(text: string | Buffer): readonly string[] {
+  return (
+    String(text).match(/-----BEGIN [\w ]*CERTIFICATE-----[^-]*(?:-----END [\w ]+-----)?/g) ?? []
+  );
+}
+
+function nameIn(subject = ""): string {
+  return JSON.stringify(subject.replaceAll("\n", ", "));
 }
 
 /**

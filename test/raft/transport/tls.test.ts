@@ -100,7 +100,8 @@ test("a member with TLS and a member without it cannot connect, and both log the
 
 test("both sides log that a certificate was not accepted", async () => {
   const n1 = await TestNode.start("n1", { tls: certificate("n1") });
-  const n2 = await TestNode.start("n2", { tls: certificate("other-n2") });
+  const ca = [certificate("n1").ca, certificate("n1", "other-ca").ca].join("");
+  const n2 = await TestNode.start("n2", { tls: { ...certificate("other-n2"), ca } });
   n2.join(n1);
   const [refusing, refused] = await Promise.all([
     n1.logger.warnings.until(),
