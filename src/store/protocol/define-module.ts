@@ -123,7 +123,7 @@ type TableDefinitions = Readonly<Record<string, TableDefinition>>;
 
 /** The reads that commands and queries have in common. A key can have any characters. */
 interface TableReader<Value> {
-  /** Returns a copy of the value, or `undefined` if the key does not exist. */
+  /** Returns a copy of the value, or `undefined` if the key does not exist. A command that changes the copy must `set` or `delete` the key, or it fails. */
   get(key: string): Value | undefined;
   /** Returns whether the key exists. */
   has(key: string): boolean;

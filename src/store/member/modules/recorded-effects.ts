@@ -24,6 +24,7 @@ import type { TransactionOperation } from "../../protocol/transactions.ts";
 import { movesOf, planOf, readyIn } from "../../state/indexes.ts";
 import type { Index, Indexes, Move } from "../../state/indexes.ts";
 import { rowOf } from "../index-reads.ts";
+import { FetchedRows } from "./fetched-rows.ts";
 import { Allowance } from "./memory-limit.ts";
 import { bugIn, invoke, returned, thrown } from "./outcomes.ts";
 import { expiryIn } from "../../protocol/keys.ts";
@@ -77,6 +78,7 @@ export class Run {
   /** The moves of written rows in unique indexes and counts, as far as they were needed. */
   #moves: Map<string, readonly Move[]> | undefined;
   readonly #allowance: Allowance;
+  readonly #fetched = new FetchedRows();
   /** The operations by their key, and jobs by their number. */
   readonly #operations = new Map<string | number, TransactionOperation>();
   /** The writes of the job that this command finishes, if any. */
@@ -139,6 +141,7 @@ export class Run {
         const text = `${this.#label} has returned a promise, but a command must be synchronous`;
         throw rejection("RAFT_COMMAND_FAILED", `${text}: do the waiting in its caller or in a job`);
       }
+      if (this.#outcome === undefined) this.#fetched.throwIfChanged(this.#label);
       this.#outcome ??= returned(this.#label, result);
       if (this.#state.indexes.all.length > 0) this.#guessEntries();
     } catch (error) {
@@ -147,6 +150,7 @@ export class Run {
       this.bug = bugIn(this.#label, error);
     }
     this.#found = undefined;
+    this.#fetched.clear();
   }
 
   /** Ends the run with an error. Its reads remain, because the error may depend on them. */
@@ -210,12 +214,14 @@ export class Run {
         // `keyOf` and `rowToStore` have checked all but the options.
         this.#add(key, options === undefined ? put : checked({ ...put, ...expiryIn(options) }));
         this.writes.set(key, value);
+        this.#fetched.onWritten(key);
         this.#moves?.delete(key);
       },
       delete: (given) => {
         const key = keyOf(given);
         this.#add(key, { type: "delete", key });
         this.writes.set(key, undefined);
+        this.#fetched.onWritten(key);
         this.#moves?.delete(key);
       },
     };
@@ -224,7 +230,9 @@ export class Run {
   #rowFrom(table: RowType, key: string, value: StoredValue): unknown {
     const old = this.#old?.get(table.prefix + key);
     const isMigrated = old === undefined || this.writes.has(table.prefix + key);
-    return readRow(table, key, value, isMigrated ? lastMigrationOf(table) : old);
+    const row = readRow(table, key, value, isMigrated ? lastMigrationOf(table) : old);
+    this.#fetched.add(table.prefix + key, row);
+    return row;
   }
 
   #checkIsRunning(): void {
