@@ -116,9 +116,10 @@ export class CollectedWrites implements TransactionWrites {
     this.#add({ type: "increment", key, by, ttlMs: expiry.ttlMs });
   }
 
-  enqueue(queue: Named, data: unknown, options: JobOptions = {}): string {
+  /** An import passes the `nonce` that the job had, or "" if it had none, so that its idempotency key stays the same. */
+  enqueue(queue: Named, data: unknown, options: JobOptions = {}, nonce?: string): string {
     const operation = enqueueOperation(queue, data, options, this.#ids);
-    this.#add(operation);
+    this.#add(nonce === undefined ? operation : { ...operation, nonce: nonce || undefined });
     return operation.id;
   }
 

@@ -307,10 +307,11 @@ async function* inOrder(all: AsyncIterable<Ranked>): AsyncGenerator<string> {
   }
 }
 
-function jobLine(head: object, { data, key, priority, group, limits = {} }: JobContent): string {
+function jobLine(head: object, job: JobContent): string {
+  const { data, key, priority, group, limits = {}, nonce = "" } = job;
   const { maxAttempts, baseMs, maxMs, timeoutMs: attemptTimeoutMs } = limits;
   const backoff = (baseMs ?? maxMs) === undefined ? undefined : { baseMs, maxMs };
-  const options = { key, group, priority, maxAttempts, backoff, attemptTimeoutMs };
+  const options = { key, group, priority, maxAttempts, backoff, attemptTimeoutMs, nonce };
   return lineOf({ ...head, ...options }, "data", cleaned(data));
 }
 

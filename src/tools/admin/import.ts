@@ -28,7 +28,7 @@ import { MAX_KEY_TTL_MS, migrationRule } from "../../store/protocol/keys.ts";
 import { enqueueOperation, type JobOptions } from "../../store/protocol/job-arguments.ts";
 import { MAX_TRANSACTION_ITEMS } from "../../store/protocol/transactions.ts";
 import { fromStored, keyFrom, prefixIn, toStored } from "../../store/protocol/values.ts";
-import type { PlainValue } from "../../store/protocol/values.ts";
+import { jobIdRule } from "../../store/protocol/job-operations.ts";
 import { swapsIn } from "./import-conflicts.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
@@ -269,13 +269,19 @@ function itemOf({ number, type, fields }: Line, modules: readonly Module[]): Ite
     };
   }
   if (type !== "job" && type !== "dead-letter") return undefined;
-  const { queue: name, data, at, error: _, attempts: __, isSuperseded: ___, ...others } = fields;
+  const { error: _, attempts: __, isSuperseded: ___, ...job } = fields;
+  const { queue: name, data, at, nonce, ...others } = job;
   const [queue, options] = [name as string, { ...others, at: dateOfField("at", at) } as JobOptions];
-  encodeCommand(enqueueOperation(queue, data, options, { next: () => "id" }));
+  const operation = enqueueOperation(queue, data, options, { next: () => "id" });
+  if (nonce !== undefined && nonce !== "") throwIfInvalid(jobIdRule("nonce", nonce));
+  // Without an id, the line is a new job.
+  const kept = options.id === undefined ? undefined : (nonce as string | undefined);
+  encodeCommand(operation);
   return {
     number,
     kind: type === "job" ? "jobs" : "deadLetters",
-    add: (tx) => tx.enqueue(queue, data as PlainValue, options) !== "",
+    add: (tx) =>
+      (tx as Pick<CollectedWrites, "enqueue">).enqueue(queue, data, options, kept) !== "",
     async exists(db, _tx, ids) {
       if (options.id === undefined) return false;
       if (ids.has(`${queue}\0${options.id}`)) return true;

@@ -143,6 +143,36 @@ test("keys, lifetimes, jobs and schedules go through a pipe into another cluster
   ]);
 });
 
+/** Runs the first attempt of `count` jobs, which fails. Returns their idempotency keys by their data. */
+async function keysOfJobs({ db }: Store, count: number): Promise<Record<string, string>> {
+  const [found, stop] = [{} as Record<string, string>, new AbortController()];
+  await db.queue<string>("pay").work(
+    (job) => {
+      found[job.data] = job.idempotencyKey;
+      if (Object.keys(found).length === count) stop.abort();
+      return job.deadLetter("the process has died");
+    },
+    { signal: stop.signal },
+  );
+  return found;
+}
+
+test("a job keeps its idempotency key through an export and an import", async () => {
+  const [from, to] = [await startStore(), await startStore()];
+  const pay = from.db.queue("pay");
+  await pay.enqueue("with an id", { id: "order-7" });
+  await pay.enqueue("without an id");
+  for (const data of ["old", "replaced"]) await pay.enqueue(data, { key: "k", replace: true });
+  await from.db.topic("paid").subscribe("pay");
+  await from.db.topic("paid").publish("message", { id: "event-1" });
+  const before = await keysOfJobs(from, 4);
+  await pay.redrive({ id: "order-7" });
+
+  await importFile(to.db, await exportOf(from), { redrive: true });
+
+  expect(await keysOfJobs(to, 4)).toEqual(before);
+});
+
 test("store rule 337: an export refuses started workflows, or leaves out all that depends on them", async () => {
   const [from, to] = [await startStore(), await startStore()];
   const [runs, pay] = [from.db.queue("runs"), from.db.queue("pay")];
