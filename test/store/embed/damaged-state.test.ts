@@ -250,13 +250,18 @@ function flip(path: string, at: number, bits: number): void {
 
 /** Flips bits in the table file that has this text, `offset` bytes after its start. */
 function flipAt(data: unknown, text: string, bits: number, offset = 0): void {
+  const path = fileWith(data, text);
+  flip(path, readFileSync(path).indexOf(text) + offset, bits);
+}
+
+function fileWith(data: unknown, text: string): string {
   const state = join(String(data), "state");
   const paths = readdirSync(state).flatMap((name) =>
     name.endsWith(".ldb") ? join(state, name) : [],
   );
   const path = paths.findLast((each) => readFileSync(each).includes(text));
   assert(path !== undefined);
-  flip(path, readFileSync(path).indexOf(text) + offset, bits);
+  return path;
 }
 
 const ADVICE = '"quorate backup FILE --copies --data DIR..."';
@@ -479,6 +484,43 @@ test("the rescue takes the state of another folder if the one with the most rece
 
   expect(await wrongIn(rescued)).toEqual([]);
 });
+
+/** Zeroes 512 bytes around this text in its table file. */
+function zeroSector(data: string, text: string): void {
+  const path = fileWith(data, text);
+  const bytes = readFileSync(path);
+  writeFileSync(path, bytes.fill(0, bytes.indexOf(text) - 256, bytes.indexOf(text) + 256));
+}
+
+test.each([
+  ["nothing if the log avoids both", "other", "1450", false],
+  ["nothing if the log changes the newer folder's", "key-1450", "1450", false],
+  ["its rows if the log reads in the older folder's", "key-1150", "1450", true],
+  ["its rows if both have the same", "other", "1150", true],
+])(
+  "with a zeroed sector in each of two folders, the rescue loses %s",
+  async (_, key, id, isLost) => {
+    const [data, older] = [await temporaryFolder(), join(await temporaryFolder(), "older")];
+    await fillAll([{ data }]);
+    cpSync(data, older, { recursive: true });
+    const [db] = await startAll([{ data, snapshot: { everyEntries: 10, keepEntries: 1000 } }]);
+    await db?.append(key === "other" ? "log" : key, "!");
+    for (let n = 0; n < 30; n += 1) await db?.put("other", n);
+    await db?.close();
+    zeroSector(older, "value-1150");
+    zeroSector(data, `value-${id}`);
+
+    const { stdout, rescued } = await rescue(ADVICE, data, older);
+
+    const wrong = (await wrongIn(rescued)).filter((each) => `key-${each}` !== key);
+    expect([stdout.includes("Left out"), wrong.includes(id)]).toEqual([isLost, isLost]);
+    // A sector touches at most two blocks, each with about 120 rows.
+    expect(wrong.filter((each) => !isLost || Math.abs(Number(each) - Number(id)) > 240)).toEqual(
+      [],
+    );
+    if (key !== "other") expect((await rescued.get(key)).value).toBe(`value-${key.slice(4)}!`);
+  },
+);
 
 test("the rescue keeps the other rows if the block with the index of the state is damaged", async () => {
   const data = await temporaryFolder();
