@@ -28,7 +28,7 @@ import type { Defaulted, Rules } from "../util/check-options.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import type { Discover, Transport } from "../interfaces/transport.ts";
 import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
-import { silentLogger, throttled, warnOfJsonBug } from "../util/logging.ts";
+import { neverFailing, silentLogger, throttled, warnOfJsonBug } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { UNNAMED, type LeaderTask, type StateMachine } from "../interfaces/state-machine.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
@@ -333,7 +333,7 @@ export function settingsOf<Result, Query, Answer>(
     verifyEveryMs: options.verifyEveryMs ?? 86_400_000,
     limits: withDefaults(options.limits ?? {}, defaultNodeLimits),
     bounds: options.bounds ?? BOUNDS,
-    logger: throttled(logger, clock),
+    logger: throttled(neverFailing(logger), clock),
     clock,
     random,
   };

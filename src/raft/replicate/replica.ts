@@ -16,7 +16,7 @@ import { fileStorage } from "../storage/file-storage.ts";
 import { MemoryConnection } from "../transport/memory.ts";
 import { TcpTransport } from "../transport/tcp.ts";
 import { anything, throwIfInvalid } from "../util/check-options.ts";
-import { lineLogger } from "../util/logging.ts";
+import { serviceLogger } from "../util/logging.ts";
 import { pause } from "../util/scope.ts";
 import { DefinitionCalls, MemberCalls, stoppedBy } from "./calls.ts";
 import { healthHandler, liveness, readiness } from "../util/http-responses.ts";
@@ -37,12 +37,7 @@ const [STUCK_MS, LOOK_MS] = [500, 20];
 export async function startReplica(options: Options) {
   const settings = settingsOf(options);
   let id = settings.member.id ?? "";
-  const {
-    logger = lineLogger(
-      () => id,
-      (line) => void process.stderr.write(line),
-    ),
-  } = options;
+  const logger = serviceLogger(options.logger, () => id);
   let node: RaftNode | undefined;
   const defined = options.stateMachine ? undefined : stateMachineOf(options as AnyDefinition);
   const { stateMachine, whileLeading } = (

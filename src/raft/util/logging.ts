@@ -36,6 +36,36 @@ export function lineLogger(id: string | (() => string), write: (line: string) =>
   );
 }
 
+/**
+ * Returns a logger that drops a line which cannot be written, so that logging never ends a service. A standard stream reports a reader that
+ * has gone, or a full disk, with the event `error`. Without a listener, that event ends the process, even after `console.error`.
+ */
+export function neverFailing(logger: Logger): Logger {
+  return loggerOf((level, line) => {
+    try {
+      ignoreErrorsOf(globalThis.process?.stderr);
+      if (logger === console && level === "info") ignoreErrorsOf(globalThis.process?.stdout);
+      // The types allow an asynchronous method.
+      const result: unknown = (logger[level] as (line: string) => unknown)(line);
+      if (result instanceof Promise) result.catch(ignore);
+    } catch {
+      // There is no other place to report this.
+    }
+  });
+}
+
+/** Returns the logger of a member in a service: the `given` one, or else one for standard error. */
+export function serviceLogger(given: Logger | undefined, name: () => string): Logger {
+  return neverFailing(given ?? lineLogger(name, (line) => void process.stderr.write(line)));
+}
+
+/** A browser has no streams. */
+function ignoreErrorsOf(stream: NodeJS.EventEmitter | undefined): void {
+  if (stream?.listenerCount("error", ignore) === 0) stream.on("error", ignore);
+}
+
+function ignore(): void {}
+
 /** Returns a logger that escapes control characters, because messages can quote what other applications have stored. */
 export function escaping(logger: Logger): Logger {
   return loggerOf((level, line) => logger[level](visible(line)));

@@ -12,7 +12,7 @@ import type { RemoteStatus } from "../../raft/protocol/status.ts";
 import { messageOf, rejection } from "../../raft/errors.ts";
 import { format, hasMethods, throwIfInvalid, withOptions } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
-import { escaping } from "../../raft/util/logging.ts";
+import { escaping, neverFailing } from "../../raft/util/logging.ts";
 import { orReject } from "../../raft/util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
 import type { ClientIndexes } from "../protocol/index-types.ts";
@@ -146,7 +146,7 @@ export class Client implements AsyncDisposable {
   static connect(options: string | readonly string[] | ClientOptions): Client {
     const calls = new Calls(options, clientRules, STORE_NAME);
     const { leaseTtlMs = DEFAULT_TTL_MS, logger = console } = options as Partial<ClientOptions>;
-    const settings = { ...calls.settings, leaseTtlMs, logger: escaping(logger) };
+    const settings = { ...calls.settings, leaseTtlMs, logger: escaping(neverFailing(logger)) };
     return new Client(calls, new ClientLeases(storeCalls(calls), settings));
   }
 
