@@ -60,7 +60,7 @@ const OTHERS = {
     healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS module-calls:REPEATED_LENGTH
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES session:DOUBLINGS incoming:REQUESTS_OF_REPAIR next-leader:ATTEMPTS poison-jobs:SHARED_LOSSES text:SHORT
-    ticks:GROWTH outgoing:ATTEMPTS,TIMEOUT_FACTOR,KEPT_SIZES views:KEPT_KEY_LENGTH write-and-sync:LAG`,
+    fetched-rows:OBJECTS ticks:GROWTH outgoing:ATTEMPTS,TIMEOUT_FACTOR,KEPT_SIZES views:KEPT_KEY_LENGTH write-and-sync:LAG`,
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
     held-state:SMALL_VALUES in-process-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH
