@@ -317,6 +317,15 @@ export function unproven({ remoteAddress: host = "unknown", remotePort: port = 0
   return { caller, checkMember: () => undefined, checkClient: () => undefined };
 }
 
+/** Returns the proof for an unauthenticated connection that `UserCheck` refuses. It has no permissions. */
+export function ofOtherUser(socket: Socket, problem: string): Proof {
+  const advice =
+    "use the member's user or root, give the cluster a secret, or start the member with the option insecure";
+  const reason = `${problem}, and a member without a secret admits only its own user: ${advice}`;
+  const refuse = () => ({ code: "RAFT_HANDSHAKE_REFUSED", reason }) as const;
+  return { ...unproven(socket), checkMember: refuse, checkClient: refuse };
+}
+
 export function wrongNode(reason: string): PeerRefusal {
   return { code: "RAFT_WRONG_NODE", reason };
 }

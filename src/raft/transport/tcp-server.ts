@@ -3,7 +3,7 @@
  * limited number of client connections fairly, so that one client cannot keep the others out.
  */
 
-import { createServer, type Server, type Socket } from "node:net";
+import { createServer, type AddressInfo, type Server, type Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { createServer as createTlsServer, Server as TlsServer, type TLSSocket } from "node:tls";
 import { BACKLOG, cannotListen, WaitingRoom } from "../util/ports.ts";
@@ -38,6 +38,8 @@ export interface TcpServerOptions {
    * when the handshake timeout expires. Rejects if the handshake fails.
    */
   onSocket(socket: Socket, keep: () => void): Promise<void>;
+  /** Called with the address of the TCP server, before it accepts a connection. */
+  onListening(bound: AddressInfo): void;
   /** Called for each handshake that fails, also if it is not logged. */
   onRefusal(): void;
   /** Reports a problem with a connection from `remoteHost`. Returns whether the problem was logged. */
@@ -131,6 +133,7 @@ export class TcpServer {
       // Otherwise the workers of `node:cluster` would share the port, and a connection could reach any of them.
       this.#server.listen({ ...this.#options.address, exclusive: true, backlog: BACKLOG }, () => {
         this.#server.on("error", (error) => this.#options.onProblem("server", messageOf(error)));
+        this.#options.onListening(this.#server.address() as AddressInfo);
         resolve();
       });
     });

@@ -76,8 +76,12 @@ const functions = new Map<string, (...values: readonly unknown[]) => unknown>();
  */
 export function callLibc(declaration: string, ...values: readonly unknown[]): number {
   const koffi = loadKoffi();
-  const call = functions.getOrInsertComputed(declaration, () => koffi.load(null).func(declaration));
-  return call(...values) === 0 ? 0 : koffi.errno();
+  return libcFunction(declaration)(...values) === 0 ? 0 : koffi.errno();
+}
+
+/** Returns the function with this declaration. Throws like `callLibc`. */
+export function libcFunction(declaration: string): (...values: readonly unknown[]) => unknown {
+  return functions.getOrInsertComputed(declaration, () => loadKoffi().load(null).func(declaration));
 }
 
 function loadKoffi(): typeof koffiModule {

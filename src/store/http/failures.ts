@@ -19,7 +19,7 @@ export const FAILURE = object(fields, "Failure");
 /** The meaning of each HTTP error status. */
 export const STATUSES = {
   400: "The request is invalid.",
-  401: "The token is missing or wrong.",
+  401: "The token is missing or wrong, or a server without a token is called by another user of its host.",
   403: "The request has an Origin header, or a Host that is not allowed, or the lease belongs to another application.",
   404: "There is no such call.",
   405: "The method is wrong.",

@@ -11,6 +11,7 @@ import { encodeAsApplication } from "../member/command-roles.ts";
 import { checkOptions, format, listOf, must, NO_PROBLEMS } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { QUEUE_TIMEOUT_PART, SHED } from "../../raft/util/load-shedding.ts";
+import type { UserCheck } from "../../raft/util/socket-owners.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import { handlerOf, isRead, pathOf, type Exchange } from "../../raft/util/exchange.ts";
 import { hasOwnHost, matcherOf, readBody } from "../util/web.ts";
@@ -112,6 +113,8 @@ interface Held {
 export class Front {
   /** Called for each request whose caller is allowed to use the store. */
   onAdmitted: (socket: Socket) => void = () => undefined;
+  /** Checks the callers while there is no token. */
+  checkUser: UserCheck | undefined;
   /** Number of unanswered requests beyond which only those of holders and workers are accepted. */
   maxCalls: number = Infinity;
   readonly #client: Client;
@@ -187,10 +190,16 @@ export class Front {
       if (this.#isToken(token)) return undefined;
       return refusal(401, "RAFT_FORBIDDEN", "send the token as Authorization: Bearer TOKEN");
     }
-    if (hasOwnHost(exchange, this.#hosts)) return undefined;
-    const advice =
-      "or start the server with a token, or allow the name (--allowed-hosts, allowedHosts)";
-    return refusal(403, "RAFT_FORBIDDEN", `Host must be localhost or an IP address, ${advice}`);
+    if (!hasOwnHost(exchange, this.#hosts)) {
+      const advice =
+        "or start the server with a token, or allow the name (--allowed-hosts, allowedHosts)";
+      return refusal(403, "RAFT_FORBIDDEN", `Host must be localhost or an IP address, ${advice}`);
+    }
+    const problem = exchange.socket && this.checkUser?.(exchange.socket);
+    if (problem === undefined) return undefined;
+    const advice = "start the server with a token (--bearer-file), or with --insecure";
+    const text = `${problem}, and a server without a token admits only its own user: ${advice}`;
+    return refusal(401, "RAFT_FORBIDDEN", text);
   }
 
   async #readiness(): Promise<string> {

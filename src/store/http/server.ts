@@ -7,7 +7,7 @@ import type { AddressInfo, Socket } from "node:net";
 import { createSecureContext } from "node:tls";
 import { messageOf, rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
-import type { Client } from "../client/client.ts";
+import { partsOf, type Client } from "../client/client.ts";
 import { formatAddress, isLoopback, parseAddress } from "../../raft/util/address.ts";
 import { anything, checkOptions, hostAndPort, trueOrFalse } from "../../raft/util/check-options.ts";
 import {
@@ -18,6 +18,7 @@ import {
   WaitingRoom,
 } from "../../raft/util/ports.ts";
 import { Scope } from "../../raft/util/scope.ts";
+import { OWNERS_UNKNOWN, ownUserCheck } from "../../raft/util/socket-owners.ts";
 import { REQUEST_WITHIN_MS } from "../util/web.ts";
 import { Front, httpRules, type HttpOptions } from "./handler.ts";
 
@@ -30,7 +31,10 @@ export interface HttpServerOptions extends HttpOptions {
   readonly listen: string;
   /** The certificate and the key of this server for HTTPS, as PEM. */
   readonly tls?: { readonly cert: string | Buffer; readonly key: string | Buffer } | undefined;
-  /** Allows listening on a non-loopback address even if `tls` or `token` is missing. Default `false`. */
+  /**
+   * Allows listening on a non-loopback address even if `tls` or `token` is missing. Default `false`: without a `token`, a server on Linux then
+   * admits only its own user and root.
+   */
   readonly insecure?: boolean | undefined;
 }
 
@@ -96,7 +100,14 @@ export async function serveHttp(client: Client, options: HttpServerOptions): Pro
   });
   // The server goes on if it cannot accept a connection.
   server.on("error", () => undefined);
-  const { port } = server.address() as AddressInfo;
+  const bound = server.address() as AddressInfo;
+  const { port } = bound;
+  if (token === undefined && !insecure) {
+    const check = ownUserCheck(bound);
+    if (check === undefined && process.platform === "linux")
+      partsOf(client).leases.settings.logger?.warn(`${OWNERS_UNKNOWN}: set a token`);
+    front.checkUser = check && ((socket) => (admitted.has(socket) ? undefined : check(socket)));
+  }
   return {
     url: `${tls === undefined ? "http" : "https"}://${formatAddress({ ...address, port })}`,
     setCredentials(changes) {

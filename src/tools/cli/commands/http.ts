@@ -35,7 +35,7 @@ export function http(command: Command): void {
 JSON object; docs/reference/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
 several behind a load balancer. GET /readyz says whether it reaches a leader.
 
-Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.
+Without a token, it admits only its own user and root on Linux. Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.
 ${RELOAD} makes it read the files of its secret, its token and its certificates again.`,
     )
     .addOption(
@@ -55,7 +55,10 @@ ${RELOAD} makes it read the files of its secret, its token and its certificates 
         "without a token: names of this server, other than localhost",
       ),
     )
-    .option("--insecure", "listen beyond loopback without HTTPS or without a token")
+    .option(
+      "--insecure",
+      "admit other users without a token, and other hosts without HTTPS or a token",
+    )
     .addOption(integerOption("--timeout <MS>", TIMEOUT, DURATION))
     .option("--openapi", "only print the OpenAPI document of all calls")
     .action(async (flags) => {
