@@ -7,6 +7,7 @@ import { Announcements } from "./announcements.ts";
 import { Discovery } from "./discovery/discovery.ts";
 import { Space } from "./disk-space.ts";
 import { Bootstrapper, Search } from "./bootstrap.ts";
+import { NewAddresses } from "./new-addresses.ts";
 import type { Handlers, Host, Moment, Part, PartSettings } from "./part.ts";
 import { Verifier } from "./verification/verifier.ts";
 import { WallClocks } from "./wall-clocks.ts";
@@ -57,6 +58,7 @@ export class Parts {
       clocks,
       search,
       connections,
+      new NewAddresses(settings, node),
       bootstrapper,
       discovery ?? {},
       space,

@@ -20,6 +20,7 @@ import type { Configuration, Member, MembershipChange, NodeId } from "../core/ty
 import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { Peer, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
+import { addressFrom, isLoopback, isWildcard } from "../util/address.ts";
 
 /** See `PeerIdentity.revision`. */
 const REVISION = 1;
@@ -57,6 +58,8 @@ export class Members {
   /** The addresses in the options, by name. */
   readonly #configured: ReadonlyMap<string, string>;
   readonly #announced = new Map<NodeId, Announcement>();
+  /** The last address at which each member has answered; see `new-addresses.ts`. */
+  readonly #reached = new Map<NodeId, string>();
   /** The introductions that this member has recorded. */
   readonly #introductions = new WeakSet<PeerIdentity>();
   readonly #electionTimeoutMs: number;
@@ -164,18 +167,47 @@ export class Members {
   }
 
   /**
-   * Returns the addresses that this leader writes to the log with the next change: its own address, and the newest address of each member
-   * that has announced one. `peers` is what the leader knows about the other members.
+   * Returns the addresses that this leader writes to the log with the next change. A member gets its newest address only if this leader has
+   * reached it there, because the one in the log may be all that the others have. `peers` is what the leader knows about the other members.
    */
   addresses(
     configuration: Configuration,
     peers: readonly PeerStatus[],
   ): ReadonlyMap<NodeId, string> {
-    const announced = membersOf(configuration).filter(({ id }) => this.#announced.has(id));
-    const newest = announced.map(
-      ({ id, address }) => [id, this.addressOf(id, configuration, peers) ?? address] as const,
+    const members = membersOf(configuration);
+    const newest = members.map(({ id, address }) =>
+      id === this.#self.id
+        ? this.#self.address
+        : (this.#announced.has(id) && this.addressOf(id, configuration, peers)) || address,
     );
-    return new Map([...newest, [this.#self.id, this.#self.address]]);
+    // A loopback address works on its own host, and so proves nothing.
+    const isOneHost = newest.every(isLocal);
+    return new Map(
+      members.map(({ id, address }, at) => {
+        const next = newest[at] ?? address;
+        const isReached = this.#reached.get(id) === next || members.length === 1;
+        return [
+          id,
+          isReached && (isOneHost || !isLocal(next) || isLocal(address)) ? next : address,
+        ];
+      }),
+    );
+  }
+
+  /** Returns the members, including this one, that claim another address than the log has, and that this member has not reached there yet. */
+  get unreached(): readonly Member[] {
+    return this.#last.flatMap(({ id, address: logged }) => {
+      const address = (id === this.#self.id ? this.#self : this.introductionOf(id))?.address;
+      const isKnown = address === logged || address === this.#reached.get(id);
+      // Members of 0.4.0 can announce a wildcard.
+      return address === undefined || isKnown || isWildcard(address) ? [] : { id, address };
+    });
+  }
+
+  /** Records that a member has answered at this address. */
+  onReached({ id, address }: Member): void {
+    for (const each of this.#reached.set(id, address).keys())
+      if (!has(this.#last, each)) this.#reached.delete(each);
   }
 
   /**
@@ -386,6 +418,10 @@ export function refusalOf(
   }
   if (!isRemoved(configurations, commitIndex, peer.nodeId)) return undefined;
   return { code: "RAFT_REMOVED", reason: `${peer.name} was removed from the cluster` };
+}
+
+function isLocal(address: string): boolean {
+  return isLoopback(addressFrom(address)?.host ?? "");
 }
 
 function loggedAddress(id: NodeId, configuration: Configuration): string | undefined {

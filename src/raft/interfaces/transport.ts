@@ -417,9 +417,10 @@ export interface Transport {
   send(message: PeerMessage): void;
   /**
    * Asks the member at `address` who it is, without admitting it. Rejects with `RAFT_CONNECTION_LOST` if no member answers, with
-   * the code of a refusal, with `RAFT_ABORTED`, or with `RAFT_STOPPED` if this transport is not running.
+   * the code of a refusal, with `RAFT_ABORTED`, or with `RAFT_STOPPED` if this transport is not running. With `isExact`, it must
+   * try no other way to that member, such as the address from which the member has connected.
    */
-  identify(address: string, signal: AbortSignal): Promise<PeerIdentity>;
+  identify(address: string, signal: AbortSignal, isExact?: boolean): Promise<PeerIdentity>;
   /**
    * Returns all addresses for which a `host:port` stands, for the option `discover`. Rejects if it knows none. Without this method, an
    * address stands only for itself.

@@ -32,7 +32,7 @@ import {
   checkOptions,
   duplicatesIn,
   format,
-  hostAndPort,
+  memberAddress,
   isObject,
   memberName,
   must,
@@ -58,7 +58,7 @@ const changeRules = {
   ),
   remove: listOfItems(must("the name of a member", (value) => typeof value === "string")),
 };
-const newMemberRules = { id: memberName, address: hostAndPort, learner: trueOrFalse };
+const newMemberRules = { id: memberName, address: memberAddress, learner: trueOrFalse };
 
 function listOfItems(rule: (name: string, value: unknown) => readonly string[]) {
   return (name: string, value: unknown): readonly string[] =>
@@ -137,12 +137,13 @@ export class Membership {
   ): Promise<Found> {
     const { clock, raft, transport } = this.#settings;
     if (name === this.#settings.name && this.#isKnownAddress(raft.id, address))
-      return { id: raft.id, address: this.#settings.address, answers: true };
+      return { id: raft.id, address: this.#forLog(raft.id) ?? address, answers: true };
     const deadline = new Scope(clock, signal).endAfter(2 * raft.electionTimeoutMs);
     try {
       const peer = await transport.identify(address, deadline.signal);
       this.#checkIdentity(peer, name, address);
       this.#driver.onPeer(peer);
+      if (peer.address === address) this.#driver.members.onReached({ id: peer.nodeId, address });
       return { id: peer.nodeId, address, answers: true };
     } catch (error) {
       if (signal?.aborted === true)
@@ -153,7 +154,7 @@ export class Membership {
       const id = this.#knownId(name, request);
       // The request can be an old one, from before the member has moved.
       if (id !== undefined && this.#isKnownAddress(id, address))
-        return { id, address: this.#addressOf(id) ?? address, answers: false };
+        return { id, address: this.#forLog(id) ?? address, answers: false };
       const advice =
         id === undefined
           ? ": start it first, and wait until it listens"
@@ -201,6 +202,11 @@ export class Membership {
       address === this.#addressOf(id) ||
       logged.some((member) => member.id === id && member.address === address)
     );
+  }
+
+  #forLog(id: NodeId): string | undefined {
+    const { raft, members } = this.#driver;
+    return members.addresses(configurationOf(raft.state), raft.status().peers).get(id);
   }
 
   #addressOf(id: NodeId): string | undefined {

@@ -10,6 +10,7 @@ import {
   group,
   hasMethods,
   hostAndPort,
+  memberAddress,
   identifier,
   integer,
   isObject,
@@ -210,7 +211,10 @@ const rules: Rules = {
   id: memberName,
   members: listOf("{ id, address }", (name, member) =>
     isObject(member)
-      ? [...memberName(`${name}.id`, member.id), ...hostAndPort(`${name}.address`, member.address)]
+      ? [
+          ...memberName(`${name}.id`, member.id),
+          ...memberAddress(`${name}.address`, member.address),
+        ]
       : [`${name} must be { id, address }, not ${format(member)}`],
   ),
   join: listOf("addresses", hostAndPort),
@@ -223,7 +227,7 @@ const rules: Rules = {
   voters: oneOf(3, 5, 7),
   zone: identifier,
   ephemeralDisk: oneOf(true, false),
-  address: hostAndPort,
+  address: memberAddress,
   clusterName: identifier,
   stateMachine: (name, value) => [
     ...stateMachineRule(name, value),

@@ -82,12 +82,7 @@ export function certificatesIn(text: string | Buffer): readonly X509Certificate[
 
 /** Returns the options as texts in which each PEM block has its own lines. OpenSSL silently stops at two blocks that share a line. */
 export function cleanPem({ cert, key, ca }: TlsOptions): Record<keyof TlsOptions, string> {
-  const clean = (text: string | Buffer): string =>
-    String(text).replaceAll(
-      /(?<=[^\n])(?=-----BEGIN )|(?<=-----END [\w ]+-----)(?=[^\r\n])/g,
-      "\n",
-    );
-  return { cert: clean(cert), key: clean(key), ca: clean(ca) };
+  return { cert: inLines(cert), key: inLines(key), ca: inLines(ca) };
 }
 
 /**
@@ -119,6 +114,11 @@ export function problemOfTrust(
     `tls.ca has the intermediate authority ${nameIn(intermediate.subject)}, but not its root ${nameIn(intermediate.issuer)}. To trust only the intermediate, ` +
     'use the output of "openssl x509 -in FILE -addtrust serverAuth -addtrust clientAuth -trustout" as tls.ca. Adding the root would admit everyone who has a certificate under that root'
   );
+}
+
+function inLines(text: string | Buffer): string {
+  const joints = /(?<=[^\n])(?=-----BEGIN )|(?<=-----END [\w ]+-----)(?=[^\r\n])/g;
+  return String(text).replaceAll(joints, "\n");
 }
 
 function blocksIn(text: string | Buffer): readonly string[] {

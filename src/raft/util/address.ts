@@ -65,6 +65,12 @@ export function isLoopback(host: string): boolean {
   return host === "localhost" || host === "::1" || /^127(?:\.\d{1,3}){3}$/.test(host);
 }
 
+/** Returns whether `text` stands for all interfaces, like `0.0.0.0:7000` and `[::]:7000`. A caller that dials it reaches its own host. */
+export function isWildcard(text: string): boolean {
+  const host = addressFrom(text)?.host ?? "";
+  return /^(?:[0.:]+|[0:]+ffff:[0.:]+)$/i.test(host);
+}
+
 /** Prefix of a `relayTo` that asks for a specific member instead of the leader. Names never contain a slash. */
 export const TO_MEMBER = "member/";
 

@@ -5,7 +5,7 @@
 
 import { inspect } from "node:util";
 import { rejection } from "../errors.ts";
-import { addressFrom, expectedAddress, isReachable } from "./address.ts";
+import { addressFrom, expectedAddress, isReachable, isWildcard } from "./address.ts";
 
 /** Returns one sentence for each problem with the value of the option `name`. */
 export interface Rule<Value = unknown> {
@@ -200,6 +200,14 @@ export const hostAndPort: Rule = must(
   "host:port or [ipv6]:port with a port up to 65535",
   (value) => typeof value === "string" && addressFrom(value) !== undefined,
 );
+
+/** The rule for the address at which the others reach a member. */
+export const memberAddress: Rule = (name, value) =>
+  typeof value === "string" && isWildcard(value)
+    ? [
+        `${name} must be an address at which the other members reach this one, not ${format(value)}: to listen on all interfaces, pass that as the option listen (--listen)`,
+      ]
+    : hostAndPort(name, value);
 
 export const reachable: Rule = (name, value) =>
   must(expectedAddress(value), isReachable)(name, value);

@@ -46,7 +46,7 @@ export function neverFailing(logger: Logger): Logger {
       ignoreErrorsOf(globalThis.process?.stderr);
       if (logger === console && level === "info") ignoreErrorsOf(globalThis.process?.stdout);
       // The types allow an asynchronous method.
-      const result: unknown = (logger[level] as (line: string) => unknown)(line);
+      const result: unknown = logger[level](line);
       if (result instanceof Promise) result.catch(ignore);
     } catch {
       // There is no other place to report this.

@@ -85,6 +85,9 @@ test("rule 93: an announced address is the newest unless the log has changed it 
 
   const addressIn = (...known: Parameters<Members["addresses"]>): string | undefined =>
     members.addresses(...known).get("n1/1");
+  expect(addressIn(configuration, [responds])).toBe("n1:old");
+  members.onTurn(stateOf([{ index: 1, configuration }], 1, 0));
+  members.onReached({ id: "n1/1", address: "n1:new" });
   expect(addressIn(configuration, [silent])).toBe("n1:new");
   expect(addressIn(changed, [responds])).toBe("n1:new");
   expect(addressIn(changed, [silent])).toBe("n1:other");

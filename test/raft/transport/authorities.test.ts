@@ -16,7 +16,8 @@ afterEach(closeAll);
 /** Returns the reason why a member refuses these options. */
 function refusalOf(tls: TlsOptions): string | undefined {
   try {
-    return void new TcpTransport({ tls });
+    void new TcpTransport({ tls }).close();
+    return undefined;
   } catch (error) {
     expect(error).toMatchObject({ code: "RAFT_INVALID_OPTION" });
     return messageOf(error);

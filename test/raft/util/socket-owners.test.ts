@@ -20,7 +20,7 @@ const hasIPv6 = Object.values(networkInterfaces()).some((all) =>
 );
 
 /** Only root can start a process of another user. */
-const asRoot = test.runIf(process.geteuid?.() === 0);
+const IS_ROOT = process.geteuid?.() === 0;
 
 const RELAY = `const net = require("node:net");
 const server = net.createServer((near) => {
@@ -42,6 +42,10 @@ async function visit(address: string, secret?: string): Promise<string> {
   const handler = { onFrame: (): void => undefined, onClose: (): void => undefined };
   await link.connect(address, handler, new AbortController().signal);
   return "admitted";
+}
+
+function get(caller: Caller) {
+  return caller.post("keys/get", { key: "k" }, { authorization: `Bearer ${SECRET}` });
 }
 
 async function listenAt(host: string) {
@@ -78,7 +82,7 @@ describe.each([
     },
   );
 
-  asRoot("a server refuses another user", async () => {
+  test.runIf(IS_ROOT)("a server refuses another user", async () => {
     const { bound, accepted } = await listenAt("127.0.0.1");
     const [, port] = (await throughOtherUser(bound.port)).split(":");
     const caller = connect(Number(port), "127.0.0.1").on("error", () => undefined);
@@ -94,20 +98,23 @@ test("there is no check if the system does not know the server's own socket", as
   expect(ownUserCheck(bound, [() => undefined])).toBeUndefined();
 });
 
-asRoot("a member without a secret refuses the clients and peers of another user", async () => {
-  const [n1, n2] = [await TestNode.start("n1"), await TestNode.start("n2")];
-  const address = await throughOtherUser(n1.port);
-  const message = expect.stringMatching(/another user.*secret.*insecure/);
+test.runIf(IS_ROOT)(
+  "a member without a secret refuses the clients and peers of another user",
+  async () => {
+    const [n1, n2] = [await TestNode.start("n1"), await TestNode.start("n2")];
+    const address = await throughOtherUser(n1.port);
+    const message = expect.stringMatching(/another user.*secret.*insecure/);
 
-  await expect(visit(address)).rejects.toMatchObject({ code: "RAFT_HANDSHAKE_REFUSED", message });
-  n2.join({ name: "n1", address });
+    await expect(visit(address)).rejects.toMatchObject({ code: "RAFT_HANDSHAKE_REFUSED", message });
+    n2.join({ name: "n1", address });
 
-  expect((await n2.refusals.until()).refusal.reason).toEqual(message);
-  expect([n1.clients.items, n1.admissions.items]).toEqual([[], []]);
-  expect(await visit(n1.address)).toBe("admitted");
-});
+    expect((await n2.refusals.until()).refusal.reason).toEqual(message);
+    expect([n1.clients.items, n1.admissions.items]).toEqual([[], []]);
+    expect(await visit(n1.address)).toBe("admitted");
+  },
+);
 
-asRoot("a member admits another user with insecure, or with its secret", async () => {
+test.runIf(IS_ROOT)("a member admits another user with insecure, or with its secret", async () => {
   const open = await TestNode.start("n1", { insecure: true });
   const guarded = await TestNode.start("n1", { secret: SECRET });
 
@@ -115,15 +122,13 @@ asRoot("a member admits another user with insecure, or with its secret", async (
   expect(await visit(await throughOtherUser(guarded.port), SECRET)).toBe("admitted");
 });
 
-asRoot.each([
+test.runIf(IS_ROOT).each([
   [{}, 401],
   [{ insecure: true }, 200],
   [{ token: SECRET }, 200],
 ])("the HTTP server with %o answers another user with %i", async (options, status) => {
   const { front } = await start(options);
   const other = new Caller(`http://${await throughOtherUser(new URL(front.url).port)}`);
-  const get = (caller: Caller) =>
-    caller.post("keys/get", { key: "k" }, { authorization: `Bearer ${SECRET}` });
 
   expect(await get(other)).toMatchObject({ status });
   expect(await get(front)).toMatchObject({ status: 200 });
