@@ -343,7 +343,7 @@ export class SimNetwork {
           this.link(from, to).isCut || this.link(to, from).isCut ? undefined : this.at(to);
         if (signal.aborted) reject(new RaftError("RAFT_ABORTED", `stopped asking ${address}`));
         else if (this.at(from) !== asker) reject(new RaftError("RAFT_STOPPED", "not running"));
-        else if (member === undefined || member === asker)
+        else if (member === undefined || this.addresses.slotAt(address) === undefined)
           reject(new RaftError("RAFT_CONNECTION_LOST", `no member answers at ${address}`));
         else resolve(member.handler.introduce());
       });
