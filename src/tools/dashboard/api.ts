@@ -60,6 +60,8 @@ export type Change =
 /** The answer to a change, and to each request that fails. */
 export interface Outcome {
   readonly text: string;
+  /** Set if the request has failed because the cluster does not answer. */
+  readonly isClusterDown?: true;
 }
 
 /** A page of a list. A search can stop before its page is full. */

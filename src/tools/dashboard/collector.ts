@@ -88,7 +88,7 @@ export class Collector {
   }
 
   #publish(): void {
-    const [now, demo] = [this.#clock.now(), this.#demo];
+    const [now, time, demo] = [this.#clock.now(), this.#clock.wallTime(), this.#demo];
     const arePagesOpen = now - this.#askedAt < OPEN_MS;
     if (arePagesOpen !== this.#werePagesOpen) demo?.onPages(arePagesOpen);
     this.#werePagesOpen = arePagesOpen;
@@ -99,11 +99,12 @@ export class Collector {
     const name = this.#stateMachine;
     const members = viewOf(this.#probes, this.#known, demo?.controls);
     const isComplete = this.#probes.every(({ isNew, relay }) => !isNew || relay !== undefined);
-    if (isComplete) this.#timeline.record(now, members);
+    if (isComplete) this.#timeline.record(now, time, members);
     if (isComplete) this.#firstState.resolve();
     this.#load.record(now, this.#traffic());
     this.#state = {
       now,
+      time,
       timelineMs: TIMELINE_MS,
       stateMachine: name === undefined ? undefined : { name, isStore: name === STORE_NAME },
       members,

@@ -7,6 +7,7 @@ import type { MemberStatus } from "../../index.ts";
 import type { Control, Member, StateCheck } from "./state.ts";
 
 const STALLED = "stores no entries: its disk hangs, or the network loses large packets (MTU)";
+const CUT_OFF = "answers this page, but has no contact with the leader";
 
 /** The last answer from one address. */
 export interface Answer {
@@ -87,6 +88,9 @@ export function viewOf(
 ): readonly Member[] {
   const control = (id: string): Control | undefined => controls?.get(id);
   const leader = leaderOf(answers.flatMap(({ status }) => status ?? []));
+  const current = leaderOf(
+    answers.flatMap(({ status, isAnswering }) => (isAnswering && status) || []),
+  );
   const members = known.map((member): Member => {
     const answer = answerOf(member, answers);
     const kind = member.learner ? "learner" : "voter";
@@ -94,6 +98,8 @@ export function viewOf(
     const missing = (leader?.lastIndex ?? 0) - (answer?.status?.lastIndex ?? 0);
     const behind = member.entriesBehind && Math.min(member.entriesBehind, Math.max(0, missing));
     const view = memberFrom(member, kind, behind, answer, control(member.id));
+    if (current !== undefined && hasNoContact(view, member, current))
+      return { ...view, isCutOff: true, behind: undefined, problem: view.problem ?? CUT_OFF };
     return member.stalled ? { ...view, problem: view.problem ?? STALLED } : view;
   });
   const others = answers.flatMap((answer): readonly Member[] => {
@@ -105,6 +111,12 @@ export function viewOf(
     return [memberFrom({ id, address }, "outsider", undefined, answer, control(id))];
   });
   return [...members.toSorted(byName), ...others.toSorted(byName)];
+}
+
+/** Either side can notice first, and a link can fail in one direction. `known` is the leader's report about the member. */
+function hasNoContact(member: Member, known: MemberStatus, leader: RemoteStatus): boolean {
+  if (member.state === "unreachable" || member.id === leader.id) return false;
+  return member.leader !== leader.id || (known.lastContactMs ?? 0) > UNREACHABLE_AFTER_MS;
 }
 
 const collator = new Intl.Collator("en", { numeric: true });
@@ -131,6 +143,9 @@ function memberFrom(
     state: isAnswering && status !== undefined ? status.role : "unreachable",
     term: status?.currentTerm ?? 0,
     leader: isAnswering ? status?.leaderHint?.id : undefined,
+    isCutOff: false,
+    failureTolerance: isAnswering ? status?.failureTolerance : undefined,
+    isFull: isAnswering && (status?.space === "full" || status?.space === "exhausted"),
     log: status && {
       first: status.firstIndex,
       last: status.lastIndex,

@@ -38,7 +38,7 @@ const QUESTIONS: { readonly [Name in keyof Answers]: Route<Answers[Name]> } = {
   schedules: ["schedules", jobs.listSchedules],
   tables: ["tables", (client) => tables.listTables(client, CALL)],
   sizes: ["usage", (client) => listSizes(client, CALL)],
-  calls: ["usage", listCalls],
+  calls: ["usage", callsOf],
   indexes: ["tables", tables.listIndexes],
   releases: ["releases", (client) => describeRollout(client, CALL)],
   rows: ["tables", tables.listRows],
@@ -96,6 +96,10 @@ const EFFECTS = {
   unknown: "The change may have been applied, or a part of it. ",
 };
 
+const NO_ANSWER: readonly string[] = ["RAFT_TIMEOUT", "RAFT_NOT_LEADER", "RAFT_CONNECTION_LOST"];
+const DOWN =
+  'The cluster does not answer. It may have lost its majority, or be overloaded: "quorate status" shows each member.';
+
 export function refusal(status: number, text: string): Answer {
   return { status, json: { text } satisfies Outcome };
 }
@@ -126,8 +130,16 @@ function invalid(name: string): never {
 function failureOf(error: unknown, preface: string): Answer {
   if (error instanceof SyntaxError) return refusal(400, `This is not valid JSON: ${error.message}`);
   if (!isRaftError(error)) return refusal(500, messageOf(error));
+  if (NO_ANSWER.includes(error.code))
+    return { status: 503, json: { text: preface + DOWN, isClusterDown: true } satisfies Outcome };
   const isInvalid = /INVALID|TOO_LARGE/.test(error.code);
   return refusal(isInvalid ? 400 : 503, `${preface}${error.code}: ${error.message}`);
+}
+
+/** Members count their calls without a leader, too, but the view must not look healthy then. */
+async function callsOf(client: Client): Promise<Answers["calls"]> {
+  await client.waitForLeader(CALL);
+  return await listCalls(client);
 }
 
 async function stateOf(context: Context): Promise<DashboardState> {

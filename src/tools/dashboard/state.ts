@@ -1,5 +1,5 @@
 /**
- * The state of the cluster, as the page gets it. All times are in milliseconds of the clock of the dashboard. The page is compiled for browsers, so
+ * The state of the cluster, as the page gets it. All times are in milliseconds of the monotonic clock of the dashboard, except those named `time`. The page is compiled for browsers, so
  * this file must not import anything.
  */
 
@@ -42,6 +42,12 @@ export interface Member {
   readonly term: number;
   /** The leader according to this member. `undefined` if it knows none, or does not answer. */
   readonly leader: string | undefined;
+  /** Whether the member answers the dashboard, but it or the leader reports that they have no contact. */
+  readonly isCutOff: boolean;
+  /** Number of further voters that can fail, as this member reports it. Only a leader does. */
+  readonly failureTolerance: number | undefined;
+  /** Whether the member reports that it has no room for new data. */
+  readonly isFull: boolean;
   readonly log: LogPosition | undefined;
   /** The member's disk usage, or `undefined` if the member does not measure it. */
   readonly disk: Disk | undefined;
@@ -65,7 +71,8 @@ export interface StateCheck {
 
 /** Something that has happened in the cluster. */
 export interface TimelineEvent {
-  readonly at: number;
+  /** When it has happened, in milliseconds since 1970. */
+  readonly time: number;
   readonly type: "good" | "bad" | "neutral";
   readonly text: string;
 }
@@ -136,6 +143,8 @@ export interface TwoPhaseList {
 
 export interface DashboardState {
   readonly now: number;
+  /** The moment `now` in milliseconds since 1970. */
+  readonly time: number;
   /** Time that the timeline covers. */
   readonly timelineMs: number;
   /** The state machine of the cluster, or `undefined` if no member has answered yet. Only the store has keys, locks and queues. */

@@ -27,13 +27,13 @@ export class Timeline {
     return this.#events;
   }
 
-  /** Records the state of the members at this moment. */
-  record(now: number, members: readonly Member[]): void {
+  /** Records the state of the members at this moment, which is `time` on the wall clock. */
+  record(now: number, time: number, members: readonly Member[]): void {
     for (const member of members) this.#recordMember(now, member);
     for (const id of this.#spans.keys())
       if (members.every((member) => member.id !== id)) this.#spans.delete(id);
     const changes = changesBetween(this.#before ?? [], members);
-    const events = changes.map((change) => ({ at: now, ...change }));
+    const events = changes.map((change) => ({ time, ...change }));
     this.#events = [...events.toReversed(), ...this.#events].slice(0, MAX_EVENTS);
     this.#before = members;
   }
@@ -49,7 +49,7 @@ export class Timeline {
   }
 }
 
-type Change = Omit<TimelineEvent, "at">;
+type Change = Omit<TimelineEvent, "time">;
 
 /** Describes what has changed, in the order in which an operator wants to read it. */
 function changesBetween(before: readonly Member[], after: readonly Member[]): readonly Change[] {

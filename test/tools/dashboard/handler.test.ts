@@ -335,15 +335,20 @@ test("a change of all dead letters whose later part is rejected does not say tha
 });
 
 test.each([
-  ["rejected", "503 Nothing was changed. RAFT_TIMEOUT: late"],
-  ["unknown", "503 The change may have been applied, or a part of it. RAFT_TIMEOUT: late"],
+  ["rejected", "503 Nothing was changed. The cluster does not answer."],
+  [
+    "unknown",
+    "503 The change may have been applied, or a part of it. The cluster does not answer.",
+  ],
 ] as const)("a change with the outcome %s says what has happened", async (outcome, expected) => {
   await using client = connect(address);
   const { change } = await mounted({ allowChanges: true }, client);
   const error = new RaftError("RAFT_TIMEOUT", "late", { outcome });
   vi.spyOn(partsOf(client).leases.calls, "call").mockRejectedValue(error);
 
-  expect(await change("add-job", { queue: "q", data: "1" })).toBe(expected);
+  expect(await change("add-job", { queue: "q", data: "1" })).toBe(
+    `${expected} It may have lost its majority, or be overloaded: "quorate status" shows each member.`,
+  );
 });
 
 test("a schedule shows its next run, and runs now with its data @slow", async () => {

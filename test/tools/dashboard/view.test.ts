@@ -92,10 +92,26 @@ test("a member that does not answer or was killed is not shown as up to date", (
   expect(view.map(({ behind }) => behind)).toEqual([0, undefined, undefined]);
 });
 
+test("a member is cut off if it does not follow the leader, or if the leader does not hear it", () => {
+  const leaderHint = { id: "n1", address: "n1:1" };
+  const cutOff = (hint: typeof leaderHint | undefined, lastContactMs: number) => {
+    const members = MEMBERS.map((member) => ({ ...member, lastContactMs }));
+    const answers = [
+      answer("n1:1", statusOf("n1", { role: "leader", leaderHint, members })),
+      answer("n2:1", statusOf("n2", { leaderHint: hint })),
+    ];
+    return viewOf(answers, members, undefined).flatMap(({ id, isCutOff }) => (isCutOff ? id : []));
+  };
+
+  expect(cutOff(leaderHint, 50)).toEqual([]);
+  expect(cutOff(undefined, 50)).toEqual(["n2"]);
+  expect(cutOff(leaderHint, 3000)).toEqual(["n2"]);
+});
+
 test("the timeline has each state of the last minutes, and events for all changes", () => {
   const timeline = new Timeline();
   const record = (now: number, ...answers: readonly Answer[]): void =>
-    timeline.record(now, viewOf(answers, MEMBERS, undefined));
+    timeline.record(now, now, viewOf(answers, MEMBERS, undefined));
   const leader = answer("n1:1", statusOf("n1", { role: "leader" }));
   const follower = answer("n2:1", statusOf("n2"));
   const next = answer("n2:1", statusOf("n2", { role: "leader", currentTerm: 2 }));

@@ -92,15 +92,18 @@ async function send(query: string, options: RequestInit, doubt: string): Promise
   const response = await fetch(`?${query}`, { ...options, redirect: "manual" }).catch(() => {});
   const answer: unknown = await response?.json().catch(() => {});
   if (options.signal?.reason?.name === "AbortError") throw options.signal.reason;
-  const { text } = (answer ?? {}) as Partial<Outcome>;
+  const { text, isClusterDown } = (answer ?? {}) as Partial<Outcome>;
   const isData = response?.ok === true && options.method !== "POST" && answer !== undefined;
   if (response !== undefined && (isData || typeof text === "string")) {
-    showConnection("live", settings.allowsChanges ? "Live" : "Live, read-only");
+    if (isClusterDown === true) showConnection("lost", "No answer from the cluster");
+    else showConnection("live", settings.allowsChanges ? "Live" : "Live, read-only");
     if (response.ok) return answer;
     throw new Error(text);
   }
   // The answer is from a proxy or from the login of the service. A redirect has the status 0.
   const status = response?.status;
+  if (status === 413 || status === 414 || status === 431)
+    throw new Error("What you have typed is too long for the server of this page.");
   if (status === 0 || status === 401 || status === 403) {
     showConnection("lost", "Access is refused. Log in again.");
     throw new Error(
@@ -108,7 +111,8 @@ async function send(query: string, options: RequestInit, doubt: string): Promise
     );
   }
   showConnection("lost", "Not connected, trying again.");
-  throw new Error(`The dashboard does not answer${status ? ` (status ${status})` : ""}.${doubt}`);
+  const problem = `The dashboard does not answer${status ? ` (status ${status})` : ""}`;
+  throw new Error(`${problem}. The program that serves this page may have ended.${doubt}`);
 }
 
 function showConnection(type: "live" | "lost", text: string): void {

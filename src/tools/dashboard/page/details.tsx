@@ -1,7 +1,6 @@
 /** The lists below the graphs: unfinished transactions of two-phase commit, locks, and what has happened. */
 
 import type { ComponentChildren } from "preact";
-import { useState } from "preact/hooks";
 import type {
   DashboardState,
   LockHolder,
@@ -13,7 +12,7 @@ import type {
 import { duration, timeOfDay } from "./format.ts";
 
 /** Only the key-value store has transactions and locks. */
-export function Details({ stateMachine, twoPhase, locks, events, now }: DashboardState) {
+export function Details({ stateMachine, twoPhase, locks, events }: DashboardState) {
   const isStore = stateMachine?.isStore === true;
   return (
     <div id="details">
@@ -22,7 +21,7 @@ export function Details({ stateMachine, twoPhase, locks, events, now }: Dashboar
       <Section id="events" title="Events">
         <ol role="list">
           {events.map((event) => (
-            <Event key={`${event.at} ${event.text}`} {...event} now={now} />
+            <Event key={`${event.time} ${event.text}`} {...event} />
           ))}
         </ol>
         {events.length === 0 && <p class="empty">Nothing has happened so far.</p>}
@@ -91,13 +90,11 @@ function textOf(all: readonly LockHolder[]): string {
   return all.map(({ durationMs, process }) => `${process} for ${duration(durationMs)}`).join(", ");
 }
 
-function Event({ at, now, text, type }: TimelineEvent & { now: number }) {
-  // Computed once, because the delay of each answer would make it jump.
-  const [time] = useState(() => timeOfDay(now - at));
+function Event({ time, text, type }: TimelineEvent) {
   return (
     <li class={type}>
       <span class="sign" />
-      <time>{time}</time>
+      <time>{timeOfDay(time)}</time>
       <span>{text}</span>
     </li>
   );

@@ -29,9 +29,9 @@ export function duration(ms: number): string {
   return hours < 48 ? `${hours} h` : `${Math.round(hours / 24)} days`;
 }
 
-/** Returns the time of day of a moment `agoMs` ago. */
-export function timeOfDay(agoMs: number): string {
-  return new Date(Date.now() - agoMs).toLocaleTimeString("en-GB");
+/** Returns the time of day of a moment in milliseconds since 1970. */
+export function timeOfDay(time: number): string {
+  return new Date(time).toLocaleTimeString("en-GB");
 }
 
 /** Joins names: a, b and c. */

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useState } from "preact/hooks";
 import type { Job, JobLine, Queue } from "../api.ts";
 import { settings } from "./connection.tsx";
+import { mayDiscard, useDraft } from "./drafts.ts";
 import { count } from "./format.ts";
 import { COUNTED, hindrancesOf, interval } from "./lists.tsx";
 import {
@@ -53,6 +54,9 @@ export function QueueView({ name }: { name: string }) {
     minWaitMs,
   });
   const [template, setTemplate] = useState<Template>();
+  const startJob = (from: Template): void => {
+    if (template === undefined && mayDiscard()) setTemplate(from);
+  };
   const queue = list.answer?.queue;
   const head = ["Job", "State", "Time", "Attempts", "Data"].map((text) => <th>{text}</th>);
   const kind = state === undefined ? "jobs" : state === "dead" ? "dead letters" : `${state} jobs`;
@@ -64,9 +68,7 @@ export function QueueView({ name }: { name: string }) {
         <h2>
           <a href="#queues">Queues</a> / {brief(name)} {queue && <small>{factsOf(queue)}</small>}
         </h2>
-        {queue && settings.allowsChanges && (
-          <button onClick={() => setTemplate({})}>Add job</button>
-        )}
+        {queue && settings.allowsChanges && <button onClick={() => startJob({})}>Add job</button>}
         {queue && (
           <Action name={queue.isPaused ? "resume" : "pause"} fields={{ queue: name }}>
             {queue.isPaused ? "Resume" : "Pause"}
@@ -100,7 +102,7 @@ export function QueueView({ name }: { name: string }) {
       {template !== undefined ? (
         <NewJob queue={name} template={template} onClose={() => setTemplate(undefined)} />
       ) : (
-        job !== undefined && <JobPanel key={job} queue={name} id={job} onCopy={setTemplate} />
+        job !== undefined && <JobPanel key={job} queue={name} id={job} onCopy={startJob} />
       )}
     </>
   );
@@ -137,7 +139,7 @@ function States({ queue, selected }: { queue: Queue | undefined; selected: strin
 function WaitFilters({ minWaitMs = "" }: { minWaitMs: string | undefined }) {
   return (
     <>
-      <Search label="Waits for this signal or step" field="waitingFor" maxLength={64} />
+      <Search label="Waits for this signal or step" field="waitingFor" />
       <select
         aria-label="Length of the wait"
         value={minWaitMs}
@@ -333,7 +335,13 @@ function SignalForm({ queue, id, job: { steps } }: JobProps) {
   const awaited = steps.find((step) => step.kind === "receive" && step.state === "waiting");
   // The form is filled when it opens, so that a later answer cannot change the name.
   const [signal, setSignal] = useState<{ name: string; data: string }>();
-  const open = () => setSignal({ name: awaited?.name.split("#")[0] ?? "", data: "null" });
+  const blank = { name: awaited?.name.split("#")[0] ?? "", data: "null" };
+  useDraft(
+    signal !== undefined && (signal.name !== blank.name || signal.data !== blank.data),
+    "queue",
+    "job",
+  );
+  const open = () => setSignal(blank);
   const close = () => setSignal(undefined);
   return (
     <>
@@ -369,7 +377,9 @@ function SignalForm({ queue, id, job: { steps } }: JobProps) {
 
 function NewJob(props: { queue: string; template: Template; onClose: () => void }) {
   const { data: json = "{}", key, group, priority } = props.template;
-  const [data, setData] = useState(() => editable(json));
+  const [first] = useState(() => editable(json));
+  const [data, setData] = useState(first);
+  useDraft(data !== first, "queue");
   const fields = { queue: props.queue, data, key, group, priority };
   return (
     <Panel title="New job" onClose={props.onClose}>

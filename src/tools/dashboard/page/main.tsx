@@ -4,6 +4,7 @@ import { render } from "preact";
 import type { View } from "../api.ts";
 import { Cluster } from "./cluster.tsx";
 import { partOf, settings } from "./connection.tsx";
+import { mayNavigate } from "./drafts.ts";
 import { QueueView } from "./jobs.tsx";
 import { Queues, Schedules } from "./lists.tsx";
 import { capital, route } from "./parts.tsx";
@@ -33,5 +34,8 @@ function show(): void {
   render(contentOf(view), partOf("main"));
 }
 
-addEventListener("hashchange", show);
+addEventListener("hashchange", ({ oldURL }) => {
+  if (mayNavigate(route(new URL(oldURL).hash), route())) show();
+  else history.replaceState(undefined, "", oldURL);
+});
 show();

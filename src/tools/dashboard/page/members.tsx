@@ -182,15 +182,15 @@ function logText(log: Member["log"]): string {
 }
 
 function Period(props: { span: Span; state: DashboardState }) {
-  const [{ from, to, state, term }, { now, timelineMs }] = [props.span, props.state];
+  const [{ from, to, state, term }, { now, time, timelineMs }] = [props.span, props.state];
   const left = Math.max(0, 1 - (now - from) / timelineMs);
   const right = Math.max(0, 1 - (now - (to ?? now)) / timelineMs);
   const style = { left: `${left * 100}%`, width: `${(right - left) * 100}%` };
-  const end = to === undefined ? "now" : timeOfDay(now - to);
+  const end = to === undefined ? "now" : timeOfDay(time - now + to);
   const what = `${STATE_NAMES[state]}${term === 0 ? "" : ` in term ${term}`}`;
   // If the text is too long, it moves to a second line, which is hidden.
   return (
-    <span class={state} style={style} title={`${what}, ${timeOfDay(now - from)} to ${end}`}>
+    <span class={state} style={style} title={`${what}, ${timeOfDay(time - now + from)} to ${end}`}>
       {state === "leader" && `\u200Bterm\u00A0${term}`}
     </span>
   );

@@ -4,6 +4,7 @@ import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { PAGE_SIZE, type Answers, type Change, type Page, type View } from "../api.ts";
 import { ask, change, queryOf, repeat, settings, textOf, type Fields } from "./connection.tsx";
+import { mayDiscard, type Route } from "./drafts.ts";
 import { count, duration } from "./format.ts";
 
 /** Interval at which a list is read. */
@@ -19,8 +20,8 @@ const MAX_SEARCHES = 10;
 /** Time to wait for further input. */
 const TYPING_MS = 250;
 
-export function route(): { readonly view: View; readonly fields: Fields } {
-  const [, name, query] = /^#(\w*)\??(.*)/.exec(location.hash) ?? [];
+export function route(fragment: string = location.hash): Route {
+  const [, name, query] = /^#(\w*)\??(.*)/.exec(fragment) ?? [];
   const [first = "cluster"] = settings.views;
   const view = settings.views.find((each) => each === name) ?? first;
   return { view, fields: Object.fromEntries(new URLSearchParams(query)) };
@@ -183,8 +184,8 @@ export function Problem({ text }: { text: string | undefined }) {
 }
 
 /** A search box that is bound to a field of the route. */
-export function Search(props: { label: string; field?: string; maxLength?: number }) {
-  const { label, field = "search", maxLength = 1024 } = props;
+export function Search(props: { label: string; field?: string }) {
+  const { label, field = "search" } = props;
   const search = route().fields[field] ?? "";
   const [typed, setTyped] = useState(search);
   useLayoutEffect(() => setTyped(search), [search]);
@@ -199,7 +200,6 @@ export function Search(props: { label: string; field?: string; maxLength?: numbe
       type="search"
       placeholder={label}
       aria-label={label}
-      maxLength={maxLength}
       autocomplete="off"
       spellcheck={false}
       value={typed}
@@ -261,12 +261,15 @@ export function Action(props: {
 /** A panel at the side, which leaves the list usable. */
 export function Panel(props: { title: string; onClose: () => void; children: ComponentChildren }) {
   const panel = useRef<HTMLElement>(null);
+  const close = (): void => {
+    if (mayDiscard()) props.onClose();
+  };
   useLayoutEffect(() => {
     const opener = document.activeElement as HTMLElement | null;
     const onKey = ({ key, target }: KeyboardEvent): void => {
       // Escape must not discard what the user has typed.
       if (key === "Escape" && (target as Element).closest("dialog, textarea, input") === null)
-        props.onClose();
+        close();
     };
     panel.current?.focus();
     addEventListener("keydown", onKey);
@@ -279,7 +282,7 @@ export function Panel(props: { title: string; onClose: () => void; children: Com
     <aside ref={panel} class="panel" tabIndex={-1} aria-labelledby="panel-title">
       <div class="bar top">
         <h2 id="panel-title">{visible(props.title)}</h2>
-        <button onClick={props.onClose}>Close</button>
+        <button onClick={close}>Close</button>
       </div>
       {props.children}
     </aside>

@@ -2,7 +2,7 @@
 
 import { useLayoutEffect } from "preact/hooks";
 import { leaderOf, type DashboardState, type Member, type StateCheck } from "../state.ts";
-import { list } from "./format.ts";
+import { list, timeOfDay } from "./format.ts";
 import { isDiskAlmostFull } from "./members.tsx";
 
 interface Sentence {
@@ -13,7 +13,16 @@ interface Sentence {
 }
 
 export function Summary({ members, check }: DashboardState) {
-  const { type, title, text } = withCheck(summaryOf(members), check);
+  return <Headline {...withCheck(summaryOf(members), check)} />;
+}
+
+/** Stands in for the summary while the page gets no state. `lastTime` is the time of the last one. */
+export function NoState({ problem, lastTime }: { problem: string; lastTime?: number }) {
+  const age = lastTime === undefined ? "" : ` What you see is as of ${timeOfDay(lastTime)}.`;
+  return <Headline type="bad" title="Not connected" text={problem + age} />;
+}
+
+function Headline({ type, title, text }: Sentence) {
   useLayoutEffect(() => void (document.title = `${title} – quorate`));
   return (
     <div id="summary" class={type} role="status">
@@ -53,49 +62,69 @@ function summaryOf(members: readonly Member[]): Sentence {
   const voters = members.filter(({ kind }) => kind === "voter");
   if (voters.length === 0) return withoutCluster(members);
   const majority = Math.floor(voters.length / 2) + 1;
-  const unreachable = members.filter(
-    ({ kind, state }) => kind !== "outsider" && state === "unreachable",
+  const working = voters.filter(({ state, isCutOff }) => state !== "unreachable" && !isCutOff);
+  const leader = leaderOf(members);
+  if (leader === undefined) return withoutLeader(members, working.length, voters.length);
+  // The leader also knows of voters that answer but store nothing. It needs longer to notice a death.
+  const spare = Math.min(working.length - majority, leader.failureTolerance ?? Infinity);
+  const problems = problemsOf(
+    members.filter(({ kind }) => kind !== "outsider"),
+    leader,
   );
-  const cutOff = members.filter(({ control }) => control === "cut-off");
-  const working = voters.filter(
-    (one) => !unreachable.includes(one) && !cutOff.includes(one),
-  ).length;
-  const leader = leaderOf(members.filter((one) => !cutOff.includes(one)));
-  const named = unreachable.find(
-    ({ id, control }) => control === undefined && members.some((one) => one.leader === id),
+  const isWhole = problems.length === 0 && spare === voters.length - majority;
+  const title = `${leader.id} leads`;
+  if (isWhole && leader.problem === undefined)
+    return { type: "good", title, text: `${allAnswer(members.length)} ${describeReserve(spare)}` };
+  const waits = leader.problem === undefined ? [] : [`The leader waits: ${leader.problem}.`];
+  return {
+    type: "warning",
+    title,
+    text: [...problems, describeReserve(spare), ...waits].join(" "),
+  };
+}
+
+/** Returns a sentence for each kind of problem that members have. */
+function problemsOf(members: readonly Member[], leader: Member): readonly string[] {
+  const about = (has: (member: Member) => boolean, one: string, several: string): string[] => {
+    const ids = members.filter(has).map(({ id }) => id);
+    return ids.length === 0 ? [] : [`${list(ids)} ${ids.length === 1 ? one : several}.`];
+  };
+  const waits = (member: Member): boolean =>
+    member !== leader &&
+    member.state !== "unreachable" &&
+    !member.isCutOff &&
+    member.problem !== undefined;
+  const low = members.filter(isDiskAlmostFull).map(({ id }) => id);
+  return [
+    ...about(({ state }) => state === "unreachable", "does not answer", "do not answer"),
+    ...about(
+      ({ isCutOff }) => isCutOff,
+      "is cut off from the leader",
+      "are cut off from the leader",
+    ),
+    ...about(waits, "waits, as its row explains", "wait, as their rows explain"),
+    ...about(({ isFull }) => isFull, "has no room for new data", "have no room for new data"),
+    ...(low.length === 0 ? [] : [`Less than 1 GB is left on the disk of ${list(low)}.`]),
+  ];
+}
+
+function withoutLeader(members: readonly Member[], answering: number, voters: number): Sentence {
+  const named = members.find(
+    ({ id, state, control }) =>
+      state === "unreachable" && control === undefined && members.some((one) => one.leader === id),
   );
-  if (leader === undefined && named !== undefined) {
+  if (named !== undefined) {
     const text = `The other members follow it, but it does not answer this page: ${named.problem ?? "the reason is unknown"}.`;
     return { type: "warning", title: `${named.id} leads`, text };
   }
-  if (leader === undefined) {
-    const text =
-      working < majority
-        ? `Writes wait: ${majority} of ${voters.length} members must reach each other, and ${working === 1 ? "only one does" : `only ${working} do`}.`
-        : "Writes wait until one is elected.";
-    return { type: "bad", title: "No leader", text };
-  }
-  const title = `${leader.id} leads`;
-  const full = members.filter(isDiskAlmostFull);
-  const reserve = describeReserve(working - majority);
-  if (unreachable.length + cutOff.length + full.length === 0 && leader.problem === undefined)
-    return { type: "good", title, text: `${allAnswer(members.length)} ${reserve}` };
-  const problems = [
-    ...(unreachable.length === 0
-      ? []
-      : [
-          `${list(unreachable.map(({ id }) => id))} ${unreachable.length === 1 ? "does" : "do"} not answer.`,
-        ]),
-    ...(cutOff.length === 0
-      ? []
-      : [`${list(cutOff.map(({ id }) => id))} ${cutOff.length === 1 ? "is" : "are"} cut off.`]),
-    ...(full.length === 0
-      ? []
-      : [`Less than 1 GB is left on the disk of ${list(full.map(({ id }) => id))}.`]),
-    reserve,
-    ...(leader.problem === undefined ? [] : [`The leader waits: ${leader.problem}.`]),
-  ];
-  return { type: "warning", title, text: problems.join(" ") };
+  const majority = Math.floor(voters / 2) + 1;
+  const needed = `${majority} of ${voters} members must reach each other`;
+  const count = ["none answers", "only one answers"][answering] ?? `only ${answering} answer`;
+  const text =
+    answering < majority
+      ? `Writes wait: ${needed}, and ${count}.`
+      : `Writes wait until one is elected. For that, ${needed}.`;
+  return { type: "bad", title: "No leader", text };
 }
 
 function allAnswer(members: number): string {

@@ -3,6 +3,7 @@
 import { useState } from "preact/hooks";
 import type { Answers, Cell, Index, ShownKey } from "../api.ts";
 import { settings } from "./connection.tsx";
+import { mayDiscard, useDraft } from "./drafts.ts";
 import { count, duration } from "./format.ts";
 import {
   Action,
@@ -49,7 +50,9 @@ export function Tables() {
         <div class="bar title">
           <h2>{table === "" ? "All keys" : brief(table.slice(0, -1).replaceAll("/", " / "))}</h2>
           <Search key={`${table} ${index}`} label={fields?.join(", ") ?? "Search by prefix"} />
-          {settings.allowsChanges && <button onClick={() => setAdding(true)}>New key</button>}
+          {settings.allowsChanges && (
+            <button onClick={() => setAdding(isAdding || mayDiscard())}>New key</button>
+          )}
         </div>
         {indexes.map((each) => each.table.startsWith(table) && <Remark index={each} />)}
         <section class="flush">
@@ -252,14 +255,15 @@ function KeyPanel({ name }: { name: string }) {
 /** A form that edits the key `name`. Without `found`, the form creates a key, and `name` prefills the key field. */
 function KeyForm({ name, found, onDone }: { name: string; found?: ShownKey; onDone: () => void }) {
   const [key, setKey] = useState(name);
-  const [json, setJson] = useState(() => (found === undefined ? "" : editable(found.json)));
+  const [first] = useState(() => ({ key, json: found === undefined ? "" : editable(found.json) }));
+  const [json, setJson] = useState(first.json);
+  useDraft(key !== first.key || json !== first.json, ...(found === undefined ? [] : ["key"]));
   return (
     <>
       {found === undefined && (
         <label>
           Key
           <input
-            maxLength={1024}
             autocomplete="off"
             spellcheck={false}
             value={key}
