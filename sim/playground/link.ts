@@ -13,17 +13,33 @@ export interface Shared {
   readonly bug: string | undefined;
   readonly timeUs: number;
   readonly schedule: Schedule;
+  readonly story?: Story;
+}
+
+/** What a run has begun as: a lesson with the step at which the visitor has taken over, or a known bug that is switched off. */
+interface Story {
+  readonly lesson: string | undefined;
+  readonly step: number | undefined;
+  readonly bug: string | undefined;
 }
 
 /** Returns the fragment of a link, without `#`. */
-export async function fragmentOf({ version, bug, timeUs, schedule }: Shared): Promise<string> {
+export async function fragmentOf({
+  version,
+  bug,
+  timeUs,
+  schedule,
+  story,
+}: Shared): Promise<string> {
   const stream = new Blob([JSON.stringify(schedule)]).stream();
   const packed = new Response(stream.pipeThrough(new CompressionStream("deflate")));
   const bytes = new Uint8Array(await packed.arrayBuffer());
   const base64 = btoa(Array.from(bytes, (byte) => String.fromCodePoint(byte)).join(""));
   const run = base64.replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");
-  const fields = { v: version, ...(bug && { bug }), t: String(Math.ceil(timeUs)), run };
-  return new URLSearchParams(fields).toString();
+  const { lesson: from, step, bug: off } = story ?? {};
+  const fields = Object.entries({ v: version, bug, off, from, step, t: Math.ceil(timeUs), run });
+  const given = fields.filter(([, value]) => value !== undefined);
+  return new URLSearchParams(given.map(([name, value]) => [name, String(value)])).toString();
 }
 
 /** Reads a fragment. Rejects with a `RangeError` that says why, if it is damaged or beyond the limits. */
@@ -43,7 +59,9 @@ export async function sharedIn(fragment: string): Promise<Shared> {
   const schedule = found as Schedule;
   const timeUs = Math.min(Math.max(0, Number(fields.get("t")) || 0), schedule.durationMs * 1000);
   const version = (fields.get("v") ?? "unknown").slice(0, 20);
-  return { version, bug: fields.get("bug") ?? undefined, timeUs, schedule };
+  const [bug, off, from] = ["bug", "off", "from"].map((name) => fields.get(name) ?? undefined);
+  const story = { lesson: from, step: Number(fields.get("step")) || 0, bug: off };
+  return { version, bug, timeUs, schedule, ...((from ?? off) !== undefined && { story }) };
 }
 
 /** Returns the text in deflated base64url. Rejects with a `RangeError` as soon as it exceeds `maxBytes`. */

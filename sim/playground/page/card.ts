@@ -16,7 +16,11 @@ interface Card {
   readonly text: string;
   readonly back?: Choice;
   readonly next: Choice;
+  /** Leads to what follows a lesson that the visitor has taken over. */
+  readonly onward?: Choice;
 }
+
+const CHOICES = ["back", "next", "onward"] as const;
 
 const FREE_PLAY =
   "Click a node, then send it a write or crash it. Click a link to cut it. You can drag the time back and act differently: that drops your later actions.";
@@ -27,13 +31,12 @@ const RANDOM =
 /** Returns a function that shows the card. */
 export function cardView(player: Player, { bugs }: PageData): () => void {
   let card = cardOf(player);
-  find("#back").addEventListener("click", () => card.back?.[1]?.());
-  find("#next").addEventListener("click", () => card.next[1]?.());
+  for (const name of CHOICES) find(`#${name}`).addEventListener("click", () => card[name]?.[1]?.());
   return () => {
     const { bug, isBugOn = false } = player.scene;
     card = cardOf(player);
     for (const name of ["kicker", "title", "text"] as const) setText(find(`#${name}`), card[name]);
-    for (const name of ["back", "next"] as const) {
+    for (const name of CHOICES) {
       const element = find(`#${name}`);
       element.hidden = card[name] === undefined;
       // A disabled button would lose the focus of the keyboard.
@@ -54,7 +57,7 @@ export function cardView(player: Player, { bugs }: PageData): () => void {
 }
 
 function cardOf(player: Player): Card {
-  const { lesson, bug, isBugOn, seed } = player.scene;
+  const { lesson, bug, isBugOn, seed, step = 0 } = player.scene;
   const playing: Choice = player.isPlaying
     ? ["Pause", () => player.pause()]
     : ["Play", () => player.play()];
@@ -67,8 +70,17 @@ function cardOf(player: Player): Card {
   const kicker = bug === undefined ? "Your own run" : "Known bug";
   const again = (): void => player.open({ ...player.scene, schedule: source.schedule });
   if (bug === undefined || !player.isScripted) {
-    const text = `You have changed this run, so the story no longer applies. ${FREE_PLAY}`;
-    return { kicker, title: source.title, text, back: ["Back to the story", again], next: playing };
+    const [task] = /Your turn:.*/.exec(lesson?.steps[step]?.[0] ?? "") ?? [];
+    const text = task ?? `You have changed this run, so the story no longer applies. ${FREE_PLAY}`;
+    const back: Choice = ["Back to the story", again];
+    return {
+      kicker,
+      title: source.title,
+      text,
+      back,
+      next: playing,
+      ...(lesson && { onward: onwardFrom(lesson) }),
+    };
   }
   const run = (): void => {
     if (player.isAtEnd) player.seek(player.startUs);
@@ -90,16 +102,13 @@ function cardOf(player: Player): Card {
 }
 
 function stepCard(player: Player, lesson: Lesson): Card {
-  const { stepsUs, timeUs } = player;
-  const at = stepsUs.findLastIndex((stepUs) => stepUs <= timeUs);
+  const { stepsUs, timeUs, stepIndex: at } = player;
   const number = LESSONS.indexOf(lesson) + 1;
   const nextUs = stepsUs[at + 1];
   const backUs = stepsUs.findLast((stepUs) => stepUs < timeUs);
   const before = player.isComplete
     ? "The nodes start, bootstrap the cluster and elect their first leader."
     : "The cluster starts …";
-  const onward =
-    lesson.bug === undefined ? lessonAfter(lesson) : link("See the bug", `bug=${lesson.bug}`);
   const forward: Choice = [
     player.goalUs === undefined ? "Next" : "Skip ahead",
     nextUs === undefined ? undefined : () => goTo(player, nextUs),
@@ -109,8 +118,12 @@ function stepCard(player: Player, lesson: Lesson): Card {
     title: lesson.title,
     text: lesson.steps[at]?.[0] ?? before,
     back: ["Back", backUs === undefined ? undefined : () => player.seek(backUs)],
-    next: at + 1 === lesson.steps.length ? onward : forward,
+    next: at + 1 === lesson.steps.length ? onwardFrom(lesson) : forward,
   };
+}
+
+function onwardFrom(lesson: Lesson): Choice {
+  return lesson.bug === undefined ? lessonAfter(lesson) : link("See the bug", `bug=${lesson.bug}`);
 }
 
 function lessonAfter(lesson: Lesson): Choice {

@@ -6,9 +6,10 @@ import { reportHtml } from "../../simulator/report/report.ts";
 import { BUGS } from "../bugs.ts";
 import type { PageData } from "../engine-code.ts";
 import { LESSONS } from "../lessons.ts";
-import { fragmentOf, sharedIn } from "../link.ts";
+import { sharedIn } from "../link.ts";
 import { calmSchedule, scheduleOfSeed, type Click } from "../schedules.ts";
 import { actionsView, linkClick } from "./actions.ts";
+import { Address } from "./address.ts";
 import { cardView } from "./card.ts";
 import { ClusterView, reducedMotion } from "./cluster.ts";
 import { Engine } from "./engine.ts";
@@ -26,6 +27,7 @@ const on = (selector: string, type: string, run: (event: Event) => unknown): voi
   find(selector).addEventListener(type, (event) => void run(event));
 
 const player = new Player(new Engine(data, giveUp), redraw);
+const address = new Address(player, data.version);
 const showCard = cardView(player, data);
 const showActions = actionsView(player, act);
 let cluster: ClusterView | undefined;
@@ -45,11 +47,13 @@ function giveUp(problem: string): void {
   tell(`The run was ended: ${problem.slice(0, 300)}.`);
 }
 
-function open(scene: Scene, timeUs?: number): void {
+/** Shows what the address names. `isShort` says that it names only the run, and no moment. */
+function open(scene: Scene, timeUs?: number, isShort = true): void {
   tell("");
   chosen = 0;
   cluster = undefined;
   player.open(scene, timeUs);
+  address.onOpened(isShort);
   select("#lessons").value = scene.lesson?.id ?? "";
   select("#bugs").value = scene.bug?.id ?? "";
   if (scene.seed !== undefined) input("#seed").valueAsNumber = scene.seed;
@@ -104,6 +108,7 @@ function draw(): void {
   input("#checkQuorum").checked = raft.checkQuorum !== false;
   for (const count of [3, 5]) find(`#nodes-${count}`).ariaPressed = String(nodes === count);
   find("main").ariaBusy = String(player.isStale);
+  address.update();
 }
 
 /** Opens what the address names: a lesson, a bug, a seed, free play or a shared run. */
@@ -124,13 +129,21 @@ async function openAddress(): Promise<void> {
       else open({ schedule: scheduleOfSeed(Number(seed)), seed: Number(seed) });
       return reducedMotion.matches ? undefined : player.play();
     }
-    const { version, timeUs, schedule, bug: id } = await sharedIn(fragment);
+    const { version, timeUs, schedule, bug: id, story } = await sharedIn(fragment);
     if (id !== undefined && bug === undefined) throw new RangeError("it names an unknown bug");
     const isSame = (other: Pick<Scene, "schedule">): boolean =>
       JSON.stringify(other.schedule) === JSON.stringify(schedule);
-    const known = bug === undefined ? LESSONS.find(isSame) : undefined;
-    const original = known ?? (bug !== undefined && isSame(bug) ? bug : { schedule });
-    open({ schedule: original.schedule, lesson: known, bug, isBugOn: true }, timeUs);
+    const known = bug ?? bugs.find((each) => each.id === story?.bug);
+    const taught = LESSONS.find((each) => each.id === story?.lesson) ?? LESSONS.find(isSame);
+    const source =
+      known === undefined ? { lesson: taught, step: story?.step ?? 0 } : { bug: known };
+    const original = [known ?? taught].find((each) => each !== undefined && isSame(each));
+    const scene = {
+      ...source,
+      schedule: original?.schedule ?? schedule,
+      isBugOn: id !== undefined,
+    };
+    open(scene, timeUs, false);
     if (version !== data.version)
       tell(
         `This link is from version ${version}, and this page has ${data.version}. The run may differ.`,
@@ -147,9 +160,7 @@ function go(fragment: string): void {
 }
 
 async function share(): Promise<void> {
-  const { schedule, bug, isBugOn } = player.scene;
-  const run = { schedule, bug: isBugOn === true ? bug?.id : undefined, timeUs: player.timeUs };
-  history.replaceState(undefined, "", `#${await fragmentOf({ ...run, version: data.version })}`);
+  await address.share();
   const hint =
     location.protocol === "file:"
       ? " Others need a copy of this file, and the part from # on."

@@ -26,6 +26,8 @@ export const SETTLED_MS = 600;
 export interface Scene {
   readonly schedule: Schedule;
   readonly lesson?: Lesson | undefined;
+  /** The step of the lesson at which the visitor has taken over, from 0. The lesson goes on there. */
+  readonly step?: number;
   readonly bug?: Bug | undefined;
   readonly isBugOn?: boolean;
   /** The seed that has generated the schedule. */
@@ -72,6 +74,11 @@ export class Player {
     return this.stepsUs[0] ?? 0;
   }
 
+  /** The present step of the lesson, from 0, or -1 before the first. */
+  get stepIndex(): number {
+    return this.stepsUs.findLastIndex((stepUs) => stepUs <= this.timeUs);
+  }
+
   get isComplete(): boolean {
     return !this.isStale && this.trace.hash !== undefined;
   }
@@ -91,8 +98,9 @@ export class Player {
 
   /** Runs the scene again with a change. The old trace stays until the new one has reached the present. */
   change(change: Partial<Scene>): void {
-    this.scene = { ...this.scene, ...change };
-    const { schedule, lesson, bug, isBugOn } = this.scene;
+    const isLeaving = this.stepsUs.length > 0 && this.isScripted && change.schedule !== undefined;
+    this.scene = { ...this.scene, ...change, ...(isLeaving && { step: this.stepIndex }) };
+    const { schedule, lesson, step = 0, bug, isBugOn } = this.scene;
     this.stepsUs = [];
     this.isStale = true;
     this.#engine.run(schedule, isBugOn === true ? bug?.id : undefined, (trace) => {
@@ -101,7 +109,7 @@ export class Player {
       if (hasSteps) this.stepsUs = timesOf(lesson, trace.events);
       if (trace !== this.trace) this.#show(trace);
       this.isStale = false;
-      this.timeUs = Math.min(this.timeUs || this.startUs, trace.untilUs);
+      this.timeUs = Math.min(this.timeUs || (this.stepsUs[step] ?? this.startUs), trace.untilUs);
       this.#onChange();
     });
     this.#onChange();
