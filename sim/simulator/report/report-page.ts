@@ -96,15 +96,56 @@ export interface ReportData {
   readonly bars?: readonly ServiceBar[];
 }
 
-const LEGEND_OF_MEMBERS = `<span><i style="--c:#a5805a"></i>bootstrap</span> <span><i style="--c:#7c3aed"></i>votes</span> <span><i style="--c:#1d6fd8"></i>entries</span> <span><i style="--c:#0f8a7e"></i>snapshots</span>
-<span><i style="--c:#9aa4b2"></i>heartbeats</span> <span><i class="answer"></i>responses</span> <span><b class="crash">×</b>lost</span>
-<span><b class="commit">▲</b>commit</span> <span><b class="append">■</b>append</span> <span><b class="crash">✖</b>crash</span>
-<span><s class="leader"></s>leader</span> <span><s class="candidate"></s>candidate</span> <span><s class="follower"></s>follower, one colour per term</span>
-<span><s style="--c:#4fae74"></s>call applied</span> <span><s style="--c:#8492a6"></s>rejected</span> <span><s style="--c:#e0a416"></s>unknown</span>`;
+const line = (color: string): string => `<i style="--c:${color}"></i>`;
+const bar = (color: string): string => `<s style="--c:${color}"></s>`;
+const sign = (color: string, glyph: string): string => `<b style="color:${color}">${glyph}</b>`;
 
-const LEGEND_OF_SERVICE = `<span><s style="--c:#5b8def"></s>request or job</span> <span><s style="--c:#4fae74"></s>call succeeded</span>
-<span><s style="--c:#8492a6"></s>rejected</span> <span><s style="--c:#e0a416"></s>unknown or cut short</span> <span><s style="--c:#c5ccd6"></s>not ended</span>
-<span><s style="--c:#a78bfa"></s>lock</span> <span><s style="--c:#f0616c"></s>pause</span> <span><b class="crash">✖</b>death</span>`;
+/** The symbols of the marks that the lanes show. A new type of mark does not compile without one. */
+const MARK_SYMBOLS: Readonly<Record<Exclude<Mark["type"], "durable" | "apply">, string>> = {
+  start: sign("var(--green)", "▶\uFE0E"),
+  crash: sign("var(--red)", "✖\uFE0E"),
+  stop: sign("var(--red)", "■"),
+  append: sign("var(--slate)", "■"),
+  truncate: sign("#c2570c", "×"),
+  commit: sign("var(--green)", "▲"),
+  snapshot: sign("#0f8a7e", "●"),
+};
+
+const LEGEND_OF_MEMBERS = legendOf({
+  bootstrap: line("#a5805a"),
+  "pre-votes": line("#b79af0"),
+  votes: line("#7c3aed"),
+  entries: line("#1d6fd8"),
+  "snapshots and reads": line("#0f8a7e"),
+  heartbeats: line("#9aa4b2"),
+  "other messages": line("#555"),
+  responses: '<i class="answer"></i>',
+  lost: sign("var(--red)", "×"),
+  ...MARK_SYMBOLS,
+  leader: '<s class="leader"></s>',
+  candidate: '<s class="candidate"></s>',
+  "follower, one colour per term": '<s class="follower"></s>',
+  fault: bar("#f0a04b"),
+  "cut off": '<s class="cut"></s>',
+  "under another fault": '<s class="slow"></s>',
+  "call applied": bar("#4fae74"),
+  rejected: bar("#8492a6"),
+  unknown: bar("#e0a416"),
+  "not ended": bar("#c5ccd6"),
+  violation: sign("var(--red)", "◯"),
+});
+
+const LEGEND_OF_SERVICE = legendOf({
+  "request or job": bar("#5b8def"),
+  "call succeeded": bar("#4fae74"),
+  rejected: bar("#8492a6"),
+  "unknown or cut short": bar("#e0a416"),
+  "not ended": bar("#c5ccd6"),
+  lock: bar("#a78bfa"),
+  pause: bar("#f0616c"),
+  death: MARK_SYMBOLS.crash,
+  fault: bar("#f0a04b"),
+});
 
 export function reportPage(data: ReportData): string {
   const { title, violation, story, command } = data;
@@ -134,8 +175,11 @@ ${verdict}
 ${isService ? told : ""}
 </header>
 <nav>
-<button id="zoom-in" title="zoom in, or use the mouse wheel" aria-label="zoom in">+</button><button id="zoom-out" title="zoom out" aria-label="zoom out">−</button>
-<button id="all">whole run</button><button id="end">${violation === undefined ? "the end" : "the violation"}</button>
+<span><button id="zoom-in" title="zoom in, or use the mouse wheel" aria-label="zoom in">+</button><button id="zoom-out" title="zoom out" aria-label="zoom out">−</button></span>
+<span><button id="earlier" title="earlier" aria-label="earlier">←</button><button id="later" title="later" aria-label="later">→</button></span>
+<span><button id="all">whole run</button><button id="end">${violation === undefined ? "the end" : "the violation"}</button></span>
+<span><button id="previous" aria-label="previous event">‹ event</button><button id="next" aria-label="next event">event ›</button></span>
+<span><button id="previous-fault" aria-label="previous fault">‹ fault</button><button id="next-fault" aria-label="next fault">fault ›</button></span>
 <label title="shortens periods with nothing but heartbeats"><input type="checkbox" id="squeeze"> shorten quiet periods</label>
 <label${isService ? "" : " hidden"}><input type="checkbox" id="members"> members and their messages</label>
 <label class="raft"><input type="checkbox" id="heartbeats"> heartbeats</label>
@@ -147,10 +191,11 @@ ${LEGEND_OF_MEMBERS}
 </span>
 </nav>
 <svg id="overview" role="img" aria-label="the whole run"></svg>
-<svg id="picture" role="img" aria-label="timeline with nodes as lanes and messages as arrows"></svg>
-<div id="tip" role="tooltip" hidden></div>
+<svg id="picture" role="application" tabindex="0" aria-label="timeline with nodes as lanes and messages as arrows" aria-describedby="keys"></svg>
+<div role="status"><div id="tip" hidden></div></div>
 <footer>
-<p>Use the mouse wheel to zoom, drag to move, and double-click to see the whole run. Point at anything for details. Click in the strip at the top to go to that time.</p>
+<p>Use the mouse wheel to zoom, drag to move, and double-click to see the whole run. Point at anything or tap it for details. Click in the strip at the top to go to that time.</p>
+<p id="keys">Keys in the picture: ← and → move, + and − zoom, ↑ and ↓ step through the events, Page Up and Page Down through the faults.</p>
 ${isService ? "" : told}
 <p>Replay: <code>${escaped(command)}</code></p>
 </footer>
@@ -159,6 +204,12 @@ ${isService ? "" : told}
 </body>
 </html>
 `;
+}
+
+function legendOf(symbols: Readonly<Record<string, string>>): string {
+  return Object.entries(symbols)
+    .map(([name, symbol]) => `<span>${symbol}${name}</span>`)
+    .join(" ");
 }
 
 function escaped(text: string): string {

@@ -8,6 +8,14 @@ export interface View {
   readonly to: number;
 }
 
+/** The text about an element of the picture, and the time at which the element begins. */
+export interface Detail {
+  readonly text: string;
+  readonly timeUs: number;
+  /** Whether it is a fault, a crash or the violation, to which the reader can jump. */
+  readonly isFault: boolean;
+}
+
 /** The margins of the picture, in pixels. */
 export const LEFT = isService ? 92 : 58;
 const RIGHT = 18;
@@ -53,8 +61,8 @@ export class Frame {
   readonly axis: Axis;
   readonly view: View;
   readonly width: number;
-  /** The texts that appear under the pointer, by the attribute `data-tip`. */
-  readonly tips: string[] = [];
+  /** The details of the elements, by their attribute `data-tip`. */
+  readonly details: Detail[] = [];
 
   constructor(axis: Axis, view: View, width: number) {
     this.axis = axis;
@@ -91,9 +99,9 @@ export class Frame {
     return this.axis.placeOf(toUs) >= this.view.from && this.axis.placeOf(fromUs) <= this.view.to;
   }
 
-  /** Returns the attribute with which an element shows this text under the pointer. */
-  tip(text: string): string {
-    return `data-tip="${this.tips.push(text) - 1}"`;
+  /** Returns the attribute with which an element shows this text on request. */
+  tip(text: string, timeUs: number, isFault = false): string {
+    return `data-tip="${this.details.push({ text, timeUs, isFault }) - 1}"`;
   }
 }
 

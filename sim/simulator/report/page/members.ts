@@ -86,7 +86,7 @@ export class Lanes {
       const width = Math.max(1, frame.right(toUs) - left);
       const fill = CUTS.includes(type) ? "url(#cutoff)" : "var(--slow)";
       for (const node of nodes)
-        svg += `<rect x="${left}" y="${this.y(node) - 32}" width="${width}" height="64" fill="${fill}" opacity=".75" ${frame.tip(`${text}\n${periodText(fault)}`)}/>`;
+        svg += `<rect x="${left}" y="${this.y(node) - 32}" width="${width}" height="64" fill="${fill}" opacity=".75" ${frame.tip(`${text}\n${periodText(fault)}`, fromUs, true)}/>`;
     }
     return svg;
   }
@@ -115,7 +115,7 @@ export class Lanes {
     const dashes = type.endsWith("Response") ? ' stroke-dasharray="5 3"' : "";
     const head = lost || endUs === undefined ? "" : ` marker-end="url(#a${color.slice(1)})"`;
     const cross = `<text text-anchor="middle" x="${x2}" y="${y2 + 5}" style="fill:${RED};font-weight:700;font-size:14px">×</text>`;
-    return `<path class="hit" ${path} ${frame.tip(messageText(message))}/><path class="msg" pointer-events="none" ${path} stroke="${color}" opacity="${opacity}"${dashes}${head}/>${lost ? cross : ""}`;
+    return `<path class="hit" ${path} ${frame.tip(messageText(message), sentUs)}/><path class="msg" pointer-events="none" ${path} stroke="${color}" opacity="${opacity}"${dashes}${head}/>${lost ? cross : ""}`;
   }
 
   marks(): string {
@@ -127,7 +127,7 @@ export class Lanes {
       const shape = SHAPES[type];
       if (shape === undefined || !frame.shows(timeUs)) continue;
       const [x, y] = [frame.x(timeUs), this.y(node)];
-      svg += `${shape(x, y)} class="mark ${type}" ${frame.tip(`${run.nodes[node]} ${text}\n${timeText(timeUs)}`)}/>`;
+      svg += `${shape(x, y)} class="mark ${type}" ${frame.tip(`${run.nodes[node]} ${text}\n${timeText(timeUs)}`, timeUs, type === "crash" || type === "stop")}/>`;
       if (type !== "commit" && type !== "append") continue;
       const last = labels.get(node + type);
       if (last !== undefined && x - last.x > 34) svg += last.svg;
@@ -144,7 +144,11 @@ export class Lanes {
     const height = role === "leader" ? 22 : role === "follower" ? 6 : 14;
     const opacity = role === "follower" ? 0.55 : role === "pre-candidate" ? 0.7 : 1;
     const box = `x="${left}" y="${y - height / 2}" width="${width}" height="${height}" rx="2"`;
-    const bar = `<rect ${box} fill="${colorOfTerm(term)}" opacity="${opacity}" data-node="${node}"/>`;
+    const tip = this.#frame.tip(
+      `${run.nodes[node]} is ${role} in term ${term} from ${timeText(fromUs)}`,
+      fromUs,
+    );
+    const bar = `<rect ${box} fill="${colorOfTerm(term)}" opacity="${opacity}" data-node="${node}" ${tip}/>`;
     if (role.endsWith("candidate"))
       return `${bar}<rect ${box} fill="url(#stripes)" pointer-events="none"/>`;
     if (role !== "leader" || width <= 90) return bar;

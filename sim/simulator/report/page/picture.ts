@@ -39,7 +39,7 @@ const MAX_ARROWS = 2500;
 const FAULT_ROWS = inRows(run.faults).slice(0, 6);
 const OPERATION_ROWS = inRows(run.operations).slice(0, 8);
 
-export function drawPicture(frame: Frame, filters: Filters): Picture {
+export function drawPicture(frame: Frame, filters: Filters, maxArrows = MAX_ARROWS): Picture {
   const { hasMembers, hasHeartbeats, hasOnlyCauses } = filters;
   const service = drawProcesses(frame, TOP + FAULT_ROWS.length * 17 + 14);
   const lanesTop = service.bottom + 12;
@@ -52,7 +52,7 @@ export function drawPicture(frame: Frame, filters: Filters): Picture {
       (message.isCause || !hasOnlyCauses) &&
       (hasHeartbeats || !isHeartbeat(message)),
   );
-  const hiddenMessages = messages.length > MAX_ARROWS ? messages.length : 0;
+  const hiddenMessages = messages.length > maxArrows ? messages.length : 0;
 
   const svg = [DEFINITIONS, drawGrid(frame, height), service.lanes, drawFaults(frame)];
   if (hasMembers) {
@@ -136,7 +136,11 @@ function drawFaults(frame: Frame): string {
       if (!frame.shows(fromUs, toUs)) continue;
       const [left, y] = [frame.left(fromUs), TOP + 5 + row * 17];
       const width = Math.max(4, frame.x(toUs) - left);
-      const tip = frame.tip(`${text}\n${toUs > fromUs ? periodText(fault) : timeText(fromUs)}`);
+      const tip = frame.tip(
+        `${text}\n${toUs > fromUs ? periodText(fault) : timeText(fromUs)}`,
+        fromUs,
+        true,
+      );
       svg += `<rect class="fault" x="${left}" y="${y}" width="${width}" height="14" rx="3" fill="#f0a04b" opacity=".9" ${tip}/>`;
       const label = width > text.length * 6 ? text : width > type.length * 6.4 ? type : "";
       if (label !== "")
@@ -155,7 +159,7 @@ function drawOperations(frame: Frame, top: number): string {
       const [left, y] = [frame.left(fromUs), top + 6 + row * 16];
       const width = Math.max(3, frame.x(toUs) - left);
       const [call = ""] = text.split("\n");
-      svg += `<rect class="operation" x="${left}" y="${y}" width="${width}" height="14" rx="2" fill="${OUTCOME_COLORS[outcome]}" ${frame.tip(`${text}\n${periodText(operation)}`)}/>`;
+      svg += `<rect class="operation" x="${left}" y="${y}" width="${width}" height="14" rx="2" fill="${OUTCOME_COLORS[outcome]}" ${frame.tip(`${text}\n${periodText(operation)}`, fromUs)}/>`;
       svg += `<text x="${left + 4}" y="${y + 11}" style="font-size:11px;fill:#1c2430">${escaped(shortened(call, width - 6))}</text>`;
     }
   }
@@ -179,6 +183,6 @@ function drawViolation(frame: Frame, lanes: Lanes, height: number): string {
   let svg = `<path d="M${x},20V${height}" stroke="${RED}" stroke-width="2"/>`;
   if (node !== undefined)
     svg += `<circle class="violation" cx="${x}" cy="${lanes.y(node)}" r="17" fill="none" stroke="${RED}" stroke-width="3.5"/>`;
-  svg += `<rect class="violation" x="${left}" y="18" width="${width}" height="20" rx="3" fill="${RED}" ${frame.tip(`${property}\n${text}\n${timeText(timeUs)}`)}/>`;
+  svg += `<rect class="violation" x="${left}" y="18" width="${width}" height="20" rx="3" fill="${RED}" ${frame.tip(`${property}\n${text}\n${timeText(timeUs)}`, timeUs, true)}/>`;
   return `${svg}<text x="${left + width / 2}" y="32" text-anchor="middle" style="fill:#fff;font-weight:600">${label}</text>`;
 }

@@ -1,8 +1,8 @@
-/** The script of a report page. It handles the controls and the pointer, and redraws the run whenever the view changes. */
+/** The script of a report page. It handles the controls, the keys and the pointer, and redraws the run whenever the view changes. */
 
-import { Axis, Frame, STEP, type View } from "./frame.ts";
-import { stateText } from "./members.ts";
-import { drawOverview, drawPicture } from "./picture.ts";
+import { allDetails, hideDetail, showDetail, showDetailAt } from "./details.ts";
+import { Axis, Frame, STEP, type Detail, type View } from "./frame.ts";
+import { drawOverview, drawPicture, type Filters } from "./picture.ts";
 import { bars, checkbox, element, isFault, isService, run } from "./run.ts";
 
 /** The lengths of the first view without a violation, of the view of a violation, and of the closest view. */
@@ -10,21 +10,32 @@ const FIRST_LENGTH = 1_500_000;
 const FOCUS_LENGTH = 600_000;
 const MIN_LENGTH = 500;
 
-const [picture, overview, tip] = [element("picture"), element("overview"), element("tip")];
+/** Distance in pixels that a pointer must move before a press becomes a drag. */
+const DRAG = 6;
+
+const [picture, overview] = [element("picture"), element("overview")];
 const focusUs = run.violation?.timeUs ?? run.endUs;
 
 /** The frames of both pictures, as they were last drawn. */
 let frame: Frame;
 let overviewFrame: Frame;
-/** The frame in which a drag began, and the place under the pointer at that time. */
-let drag: { readonly frame: Frame; readonly place: number } | undefined;
+/** The frame in which a press began, and the position of the pointer at that time. */
+let press: { readonly frame: Frame; readonly x: number; isDrag: boolean } | undefined;
+/** The details that the filters leave, once the reader has stepped, and the one that was shown last. */
+let details: readonly Detail[] | undefined;
+let chosen: Detail | undefined;
 
-function draw(view: View = frame.view, axis: Axis = frame.axis): void {
-  const filters = {
+function filtersOf(): Filters {
+  return {
     hasMembers: !isService || checkbox("members").checked,
     hasHeartbeats: checkbox("heartbeats").checked,
     hasOnlyCauses: checkbox("past").checked,
   };
+}
+
+function draw(view: View = frame.view, axis: Axis = frame.axis): void {
+  const filters = filtersOf();
+  hideDetail();
   frame = new Frame(axis, view, picture.clientWidth);
   const { svg, height, hiddenMessages } = drawPicture(frame, filters);
   picture.setAttribute("viewBox", `0 0 ${frame.width} ${height}`);
@@ -102,45 +113,101 @@ function onWheel(event: WheelEvent): void {
   else zoom(deltaY > 0 ? 1.25 : 0.8, frame.placeAt(xIn(picture, event)));
 }
 
-function onPointerMove(event: PointerEvent): void {
-  const x = xIn(picture, event);
-  if (drag !== undefined) {
-    tip.hidden = true;
-    return shift(drag.frame.view, drag.place - drag.frame.placeAt(x));
-  }
-  const { node, tip: number } = event.target instanceof SVGElement ? event.target.dataset : {};
-  const timeUs = frame.axis.timeOf(frame.placeAt(x));
-  const text = node === undefined ? frame.tips[Number(number)] : stateText(Number(node), timeUs);
-  tip.hidden = text === undefined;
-  if (text === undefined) return;
-  tip.textContent = text;
-  tip.style.left = `${Math.min(event.clientX + 14, innerWidth - tip.offsetWidth - 12)}px`;
-  tip.style.top = `${Math.min(event.clientY + 14, innerHeight - tip.offsetHeight - 12)}px`;
+/** Moves the view by a part of its length. */
+function move(part: number): void {
+  shift(frame.view, part * (frame.view.to - frame.view.from));
 }
 
-element("zoom-in").addEventListener("click", () =>
-  zoom(0.5, run.violation && frame.shows(focusUs) ? frame.axis.placeOf(focusUs) : middle()),
-);
-element("zoom-out").addEventListener("click", () => zoom(2));
-element("all").addEventListener("click", () => draw(frame.axis.whole));
-element("end").addEventListener("click", () => draw(viewOfFocus(frame.axis)));
+/** Shows the next or the previous detail, and moves the view if necessary. After the last one comes the first. */
+function step(direction: 1 | -1, onlyFaults = false): void {
+  details ??= allDetails(frame.axis, filtersOf());
+  const ordered = direction === 1 ? details : details.toReversed();
+  const edge = direction === 1 ? frame.view.from : frame.view.to;
+  const first =
+    chosen !== undefined && frame.shows(chosen.timeUs)
+      ? ordered.indexOf(chosen) + 1
+      : ordered.findIndex(({ timeUs }) => direction * (frame.axis.placeOf(timeUs) - edge) >= 0);
+  const fits = (detail: Detail): boolean => detail.isFault || !onlyFaults;
+  chosen = ordered.find((detail, at) => at >= first && fits(detail)) ?? ordered.find(fits);
+  if (chosen === undefined) return;
+  if (!frame.shows(chosen.timeUs)) shift(frame.view, frame.axis.placeOf(chosen.timeUs) - middle());
+  showDetail(frame, chosen);
+}
+
+function onPointerMove(event: PointerEvent): void {
+  if (press === undefined) return showDetailAt(frame, event);
+  const x = xIn(picture, event);
+  press.isDrag ||= Math.abs(x - press.x) >= DRAG;
+  if (press.isDrag) shift(press.frame.view, press.frame.placeAt(press.x) - press.frame.placeAt(x));
+}
+
+function endPress(): void {
+  press = undefined;
+  picture.classList.remove("dragging");
+}
+
+/** Zooms towards the detail or the violation that the reader looks at. */
+function zoomIn(): void {
+  const timeUs = [chosen?.timeUs, run.violation?.timeUs].find(
+    (each) => each !== undefined && frame.shows(each),
+  );
+  zoom(0.5, timeUs === undefined ? middle() : frame.axis.placeOf(timeUs));
+}
+
+/** The id of each button, the keys that do the same in the picture, and the action. */
+const CONTROLS: readonly (readonly [id: string, keys: readonly string[], act: () => void])[] = [
+  ["zoom-in", ["+", "="], zoomIn],
+  ["zoom-out", ["-"], () => zoom(2)],
+  ["earlier", ["ArrowLeft"], () => move(-0.25)],
+  ["later", ["ArrowRight"], () => move(0.25)],
+  ["all", ["Home"], () => draw(frame.axis.whole)],
+  ["end", ["End"], () => draw(viewOfFocus(frame.axis))],
+  ["previous", ["ArrowUp"], () => step(-1)],
+  ["next", ["ArrowDown"], () => step(1)],
+  ["previous-fault", ["PageUp"], () => step(-1, true)],
+  ["next-fault", ["PageDown"], () => step(1, true)],
+];
+
+for (const [id, , act] of CONTROLS) element(id).addEventListener("click", act);
+for (const id of ["previous-fault", "next-fault"])
+  element(id).hidden =
+    run.faults.length === 0 &&
+    !run.violation &&
+    !bars.some(isFault) &&
+    !run.marks.some(({ type }) => type === "crash" || type === "stop");
+picture.addEventListener("keydown", (event) => {
+  const [, , act] = CONTROLS.find(([, keys]) => keys.includes(event.key)) ?? [];
+  if (act === undefined || event.ctrlKey || event.metaKey || event.altKey) return;
+  event.preventDefault();
+  act();
+});
+addEventListener("keydown", ({ key }) => key === "Escape" && hideDetail());
 checkbox("squeeze").addEventListener("change", start);
 for (const id of ["heartbeats", "past", "members"] as const)
-  checkbox(id).addEventListener("change", () => draw());
+  checkbox(id).addEventListener("change", () => {
+    details = chosen = undefined;
+    draw();
+  });
+addEventListener("scroll", hideDetail);
 addEventListener("resize", () => draw());
 
 picture.addEventListener("wheel", onWheel, { passive: false });
 picture.addEventListener("pointermove", onPointerMove);
 picture.addEventListener("pointerdown", (event) => {
-  drag = { frame, place: frame.placeAt(xIn(picture, event)) };
+  press = { frame, x: xIn(picture, event), isDrag: false };
   picture.setPointerCapture(event.pointerId);
   picture.classList.add("dragging");
 });
-picture.addEventListener("pointerup", () => {
-  drag = undefined;
-  picture.classList.remove("dragging");
+picture.addEventListener("pointerup", (event) => {
+  if (press?.isDrag === false) showDetailAt(frame, event);
+  endPress();
 });
-picture.addEventListener("pointerleave", () => (tip.hidden = true));
+picture.addEventListener("pointercancel", endPress);
+// A finger leaves with each tap, and its details must stay.
+picture.addEventListener(
+  "pointerleave",
+  ({ pointerType }) => pointerType === "touch" || hideDetail(),
+);
 picture.addEventListener("dblclick", () => draw(frame.axis.whole));
 overview.addEventListener("click", (event) =>
   shift(frame.view, overviewFrame.placeAt(xIn(overview, event)) - middle()),

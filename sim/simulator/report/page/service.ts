@@ -91,7 +91,11 @@ function drawBar(frame: Frame, { bar, left, right, label, labelAt }: PlacedBar, 
     type === "death"
       ? `<path d="M${left - 6},${y + 3}l12,12m0,-12l-12,12" stroke="${RED}" stroke-width="4" stroke-linecap="round"`
       : `<rect x="${left}" y="${y}" width="${right - left}" height="18" rx="3" fill="${fill}" fill-opacity=".45"`;
-  const tip = frame.tip(`${task.process}, ${task.name}\n${bar.label}\n${periodText(bar)}`);
+  const tip = frame.tip(
+    `${task.process}, ${task.name}\n${bar.label}\n${periodText(bar)}`,
+    bar.fromUs,
+    isFault(bar),
+  );
   const style = isFault(bar) || type === "task" ? ' style="font-weight:600"' : "";
   return `${shape} class="bar ${type}" ${tip}/><text class="label" x="${labelAt}" y="${y + 13}"${style}>${escaped(label)}</text>`;
 }

@@ -132,6 +132,64 @@ describe("the report page @slow", () => {
     await restarted.close();
   });
 
+  test("the keyboard alone moves in time, and shows the details of a crash", async ({ skip }) => {
+    skip(CHROMIUM === undefined, WHY_NOT);
+    await using own = await browser.newPage();
+    await own.setContent(restartedRun());
+    const after = async (key: string, selector: string): Promise<string> => {
+      await own.keyboard.press(key);
+      return await own.innerText(selector);
+    };
+    for (let tabs = 0; (await own.evaluate("document.activeElement.id")) !== "picture"; tabs += 1) {
+      expect(tabs).toBeLessThan(20);
+      await own.keyboard.press("Tab");
+    }
+
+    const near = await after("+", "#range");
+    expect(await after("ArrowRight", "#range")).not.toBe(near);
+    expect(await after("ArrowLeft", "#range")).toBe(near);
+    expect(await after("PageUp", "#tip")).toMatch(/^n1 crashes/);
+    expect(await own.locator("#picture .mark.crash.chosen").count()).toBe(1);
+    expect(await after("ArrowUp", "#tip")).toMatch(/^n1 commits up to 4/);
+    await own.keyboard.press("Escape");
+    expect(await own.locator("#tip").isHidden()).toBe(true);
+  });
+
+  test("a finger moves in time, and a tap near a mark shows its details", async ({ skip }) => {
+    skip(CHROMIUM === undefined, WHY_NOT);
+    const viewport = { width: 400, height: 900 };
+    await using own = await browser.newPage({ hasTouch: true, viewport });
+    await own.setContent(restartedRun(100_000));
+    const box = await own.locator("#picture .mark.crash").boundingBox();
+    if (box === null) throw new Error("the crash has no mark");
+    const [x, y] = [box.x + box.width / 2, box.y + box.height / 2];
+
+    await own.touchscreen.tap(x, y - 16);
+    expect(await own.innerText("#tip:visible")).toMatch(/^n1 crashes/);
+    await own.tap("#zoom-in");
+    const near = await own.innerText("#range");
+    await own.tap("#later");
+    const later = await own.innerText("#range");
+    const session = await own.context().newCDPSession(own);
+    for (const [type, at] of [
+      ["touchStart", 150],
+      ["touchMove", 200],
+      ["touchMove", 250],
+    ] as const)
+      await session.send("Input.dispatchTouchEvent", { type, touchPoints: [{ x: at, y }] });
+    await expect.poll(() => own.innerText("#range")).not.toBe(later);
+    expect(later).not.toBe(near);
+    expect(await own.evaluate("document.documentElement.scrollWidth")).toBe(400);
+  });
+
+  test("the legend has each mark", async ({ skip }) => {
+    skip(CHROMIUM === undefined, WHY_NOT);
+    const legend = await page.innerText(".legend");
+    const marks = ["start", "crash", "stop", "commit", "append", "truncate", "snapshot"];
+    for (const name of [...marks, "fault", "cut off", "reads", "not ended", "violation"])
+      expect(legend).toMatch(new RegExp(String.raw`\b${name}\b`));
+  });
+
   test("the wheel zooms, dragging moves, and a double click shows the whole run", async ({
     skip,
   }) => {
@@ -213,7 +271,7 @@ async function violatedRun(): Promise<string> {
 }
 
 /** The report of invented events: a member crashes and loses its last entry and its latest term. */
-function restartedRun(): string {
+function restartedRun(stepUs = 1): string {
   const schedule = generate(6, { profile: "calm", nodes: 1, durationMs: 900 });
   const bodies = [
     { type: "start", node: 0, incarnation: 1 },
@@ -231,7 +289,7 @@ function restartedRun(): string {
     { type: "crash", node: 0, lostBatches: 1 },
     { type: "start", node: 0, incarnation: 2 },
   ] as const;
-  const events = bodies.map((body, at) => ({ ...body, step: at, timeUs: at }));
+  const events = bodies.map((body, at) => ({ ...body, step: at, timeUs: at * stepUs }));
   const counts = { faults: {}, lost: {}, limits: {}, messages: 0, operations: 0, committed: 0 };
   const outcome = {
     schedule,
