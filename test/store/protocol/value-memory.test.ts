@@ -16,7 +16,7 @@ import {
   snapshotOf,
   withHidden,
 } from "../../../src/store/protocol/hidden-fields.ts";
-import { exactJson, plainCopyOf, plainFrom } from "../../../src/store/protocol/plain-data.ts";
+import { plainCopyOf, plainFrom, typedFrom } from "../../../src/store/protocol/plain-data.ts";
 import { fromStored, toStored, valueToJson } from "../../../src/store/protocol/values.ts";
 import type { PlainValue } from "../../../src/store/protocol/values.ts";
 import { collectGarbage } from "../../support/garbage.ts";
@@ -72,7 +72,7 @@ const WAYS: Record<string, (value: PlainValue) => unknown> = {
   "a row for its schema": snapshotOf,
   "a row with its hidden fields": (value) => withHidden("", value, value),
   "a field of an error": (value) => errorWith("Error", "", { value }),
-  "a line of an import": (value) => plainFrom(valueToJson({ value }), exactJson, 0),
+  "a line of an import": (value) => typedFrom(valueToJson({ value }), 0),
   "a body of HTTP": (value) => data.read("value", jsonIn(Buffer.from(valueToJson(value))), []),
   "a row without its hidden fields": bare,
 };
