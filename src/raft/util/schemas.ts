@@ -89,9 +89,11 @@ function isVerdict(verdict: unknown): boolean {
   if (!isObject(verdict)) return false;
   const { issues } = verdict;
   if (!issues) return "value" in verdict;
-  const hasMessage = (issue: unknown): boolean =>
-    isObject(issue) && typeof issue["message"] === "string";
   return Array.isArray(issues) && issues.every(hasMessage);
+}
+
+function hasMessage(issue: unknown): boolean {
+  return isObject(issue) && typeof issue["message"] === "string";
 }
 
 /** Keeps only what the standard describes. The other fields of an issue can contain the whole input. */

@@ -31,10 +31,12 @@ function nodeSettings(...args: readonly string[]): NodeSettings {
   return settings();
 }
 
-describe("the file of revoked names", () => {
-  const revokedIn = async (content: string | Buffer) =>
-    nodeSettings("--revoked-file", await fileWith(content)).transport.revoked;
+const revokedIn = async (content: string | Buffer) =>
+  nodeSettings("--revoked-file", await fileWith(content)).transport.revoked;
+const idsIn = (given: unknown) => secretsIn(given).map(({ id }) => id);
+const settingsWith = (environment: NodeJS.ProcessEnv) => serviceSettingsOf({}, {}, [], environment);
 
+describe("the file of revoked names", () => {
   test.each([
     "shop # left in May\nbilling\t#too, for now\n",
     '"shop"\n\'billing\' # "x"',
@@ -84,8 +86,6 @@ describe("the file of revoked names", () => {
 });
 
 describe("secrets", () => {
-  const idsIn = (given: unknown) => secretsIn(given).map(({ id }) => id);
-
   test.each([
     `${NEW}\n#${OLD}\n`,
     `# ${OLD}, leaked in May\r\n${NEW} # since June\r\n`,
@@ -139,9 +139,6 @@ describe("secrets", () => {
 });
 
 describe("variables from an env file", () => {
-  const settingsWith = (environment: NodeJS.ProcessEnv) =>
-    serviceSettingsOf({}, {}, [], environment);
-
   test.each(['"/srv/q"', "'/srv/q'", "/srv/q\r", '"/srv/q"\r', " /srv/q ", "/srv/q # the data"])(
     "the data folder %j is /srv/q",
     (text) => {
