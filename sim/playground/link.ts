@@ -16,7 +16,7 @@ export interface Shared {
   readonly story?: Story;
 }
 
-/** What a run has begun as: a lesson with the step at which the visitor has taken over, or a known bug that is switched off. */
+/** The origin of a run: a lesson with the step at which the visitor has taken over, or a known bug that is switched off. */
 interface Story {
   readonly lesson: string | undefined;
   readonly step: number | undefined;

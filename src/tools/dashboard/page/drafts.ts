@@ -4,7 +4,7 @@ import { useLayoutEffect } from "preact/hooks";
 import type { View } from "../api.ts";
 import type { Fields } from "./connection.tsx";
 
-/** What the fragment of the URL names. */
+/** The view and the fields that the fragment of the URL names. */
 export interface Route {
   readonly view: View;
   readonly fields: Fields;
