@@ -29,7 +29,7 @@ import type { Defaulted, Rules } from "../util/check-options.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import type { Discover, Transport } from "../interfaces/transport.ts";
 import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
-import { neverFailing, silentLogger, throttled, warnOfJsonBug } from "../util/logging.ts";
+import { neverFailing, silentLogger, throttled, refuseJsonBug } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { UNNAMED, type LeaderTask, type StateMachine } from "../interfaces/state-machine.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
@@ -306,7 +306,7 @@ export function settingsOf<Result, Query, Answer>(
     ...validateMembers(options),
     ...validateSpread(options),
   ]);
-  warnOfJsonBug(options.logger);
+  refuseJsonBug(options.logger);
   const addresses = new Map(members.map((member) => [member.id, member.address]));
   if (members.length > 0 && members.length % 2 === 0) {
     logger.warn(

@@ -1,6 +1,6 @@
 /** Loggers. They escape control characters, and limit how often the same line is logged: a problem that lasts would otherwise flood the log. */
 
-import { isRaftError, messageOf, type RaftErrorCode } from "../errors.ts";
+import { isRaftError, messageOf, rejection, type RaftErrorCode } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { Logger } from "../interfaces/logger.ts";
 
@@ -173,6 +173,9 @@ export class LogOnce {
   }
 }
 
+const JSON_BUG =
+  "JSON.parse of this runtime can return wrong field names, so data can come back changed. Install Node 26.13 or later";
+
 let hasWarned = false;
 
 /** Leaves `warnOfJsonBug` to another thread. */
@@ -180,14 +183,27 @@ export function skipJsonWarning(): void {
   hasWarned = true;
 }
 
-/** Logs once in each thread if V8 has this bug: after a field that is named by a backslash, `JSON.parse` gives that name to other fields of the same shape. */
+/** Logs once in each thread if `JSON.parse` has the bug. */
 export function warnOfJsonBug(logger: Pick<Logger, "warn"> = console): void {
+  if (hasWarned || !hasJsonBug()) return;
+  hasWarned = true;
+  logger.warn(JSON_BUG);
+}
+
+/**
+ * Throws `RAFT_UNSUPPORTED` if `JSON.parse` of Node has the bug, because a member would store and replicate the wrong names. Another runtime
+ * only gets the warning: it may have no release with the fix.
+ */
+export function refuseJsonBug(logger: Pick<Logger, "warn"> | undefined): void {
+  const { versions } = process;
+  if (versions.node === "" || "bun" in versions || "deno" in versions) warnOfJsonBug(logger);
+  else if (hasJsonBug()) throw rejection("RAFT_UNSUPPORTED", JSON_BUG);
+}
+
+/** Whether V8 has this bug: after a field that is named by a backslash, `JSON.parse` gives that name to other fields of the same shape. */
+function hasJsonBug(): boolean {
   // The bug needs two calls. The first field gives these objects a shape of their own, so later parses are not affected.
   const texts = ["\\", "\n"].map((name) => `{"quorate probe":0,${JSON.stringify(name)}:0}`);
   const [, second = {}] = texts.map((text) => JSON.parse(text) as object);
-  if (hasWarned || "\n" in second) return;
-  hasWarned = true;
-  logger.warn(
-    "JSON.parse of this runtime can return wrong field names, so data can come back changed. Install Node 26.13 or later",
-  );
+  return !("\n" in second);
 }

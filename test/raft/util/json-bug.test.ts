@@ -1,4 +1,4 @@
-/** Members and clients warn of a runtime whose `JSON.parse` returns wrong field names. */
+/** Members refuse a runtime whose `JSON.parse` returns wrong field names, and clients warn of it. */
 // @module-tag slow
 
 import { expect, test } from "vitest";
@@ -18,12 +18,22 @@ const runtimeWith = (hasBug: boolean): string => String.raw`
       return parse(seen.has(wrong) ? wrong : text, ...rest);
     };`;
 
-const PROGRAMS = {
-  embed: `await (await embed({ logger, modules: new URL("./runtime.js", import.meta.url) })).close();`,
+const MEMBERS = {
+  embed: `embed({ logger, modules: new URL("./runtime.js", import.meta.url) })`,
+  "embed without a thread": `embed({ logger, thread: false })`,
+  replicate: `replicate({ name: "test", initial: {}, commands: {}, logger })`,
+};
+
+const CLIENTS = {
   connect: `for (const _ of [1, 2]) await connect({ endpoints: ["127.0.0.1:1"], logger }).close();`,
-  replicate: `await (await replicate({ name: "test", initial: {}, commands: {}, logger })).close();`,
   RaftClient: `console.warn = console.log; await RaftClient.connect("127.0.0.1:1").close();`,
 };
+
+const programOf = (member: string): string => `
+  await ${member}.then(
+    (started) => started.close().then(() => console.log("started")),
+    (error) => console.log("refused:", error.code, error.message),
+  );`;
 
 function warningsOf(program: string, hasBug: boolean): Promise<string> {
   const main = `
@@ -37,20 +47,29 @@ function warningsOf(program: string, hasBug: boolean): Promise<string> {
   return run({ "runtime.js": runtimeWith(hasBug), "main.js": main }, "main.js");
 }
 
-test.each(Object.entries(PROGRAMS))("%s logs once which Node to install", async (_, program) => {
+test.each(Object.entries(MEMBERS))(
+  "%s refuses to start, and says which Node to install",
+  async (_, member) => {
+    expect(await warningsOf(programOf(member), true)).toMatch(
+      /refused: RAFT_UNSUPPORTED JSON.parse .* Install Node 26.13/,
+    );
+  },
+);
+
+test.each(Object.entries(CLIENTS))("%s logs once which Node to install", async (_, program) => {
   expect((await warningsOf(program, true)).match(/JSON.parse .* Install Node 26.13/g)).toHaveLength(
     1,
   );
 });
 
-test("the real runtime causes a warning only if it has the bug, and the probe changes no other object", async () => {
+test("the real runtime is refused only if it has the bug, and the probe changes no other object", async () => {
   const program = String.raw`
-    ${PROGRAMS.embed}
+    ${programOf(MEMBERS.embed)}
     const hasLineFeed = (first) => "\n" in JSON.parse(JSON.stringify({ [first]: 0, "\n": 0 }));
     const kept = JSON.parse('{"a":0,"\\\\":0}');
     console.log("has the bug:", !hasLineFeed("a"), "harmless:", hasLineFeed("b"));`;
 
   const output = await warningsOf(program, false);
 
-  expect(output).toContain(`has the bug: ${output.includes("JSON.parse")} harmless: true`);
+  expect(output).toContain(`has the bug: ${!output.includes("started")} harmless: true`);
 });
