@@ -30,16 +30,9 @@ interface Exports {
   readonly "quorate/raft": typeof Library;
 }
 
-/** The names of entry points in older builds. */
-const FORMER_NAMES: Partial<Record<keyof Exports, string>> = {
-  "quorate/integrations": "quorate/adapters",
-  "quorate/raft/client": "quorate/raft-clients",
-};
-
 interface Manifest {
   readonly version: string;
   readonly bin: { readonly quorate: string };
-  readonly exports: object;
 }
 
 export const THIS_BUILD: Build = { name: "quorate", folder: PACKAGE_FOLDER };
@@ -65,22 +58,8 @@ export async function importFrom<Name extends keyof Exports>(
   folder: string,
   name: Name,
 ): Promise<Exports[Name]> {
-  const isExported = name.replace("quorate", ".") in manifestOf(folder).exports;
-  const loaded = await load(folder, isExported ? name : (FORMER_NAMES[name] ?? name));
-  return withModules(loaded as object) as Exports[Name];
-}
-
-/** Older builds call a module a machine. */
-function withModules(exports: object): object {
-  if (!("defineMachine" in exports)) return exports;
-  const older = exports as { defineMachine: unknown; embed: (options: object) => unknown };
-  const embed = ({ modules, ...options }: { modules?: unknown }): unknown =>
-    older.embed({ ...options, machines: modules });
-  return { ...older, defineModule: older.defineMachine, embed };
-}
-
-function load(folder: string, name: string): Promise<unknown> {
-  return import(pathToFileURL(createRequire(join(folder, "package.json")).resolve(name)).href);
+  const path = createRequire(join(folder, "package.json")).resolve(name);
+  return (await import(pathToFileURL(path).href)) as Exports[Name];
 }
 
 /** Returns a function that creates clients of the build in a folder. */

@@ -60,12 +60,8 @@ export class EmbeddedShop implements ShopSystem {
     const base = await freeBasePort(3);
     this.#initialMembers = [0, 1, 2].map((n) => `127.0.0.1:${base + n}`);
     for (const address of this.#initialMembers) await this.#start(address);
-    const run = (verb: string): Promise<unknown> =>
-      promisify(execFile)(process.execPath, [commandOf(this.#build), verb, `127.0.0.1:${base}`]);
-    // Older builds have another name for the command.
-    await run("bootstrap").catch((error: unknown) =>
-      String(error).includes("unknown command") ? run("found") : Promise.reject(error),
-    );
+    const command = [commandOf(this.#build), "bootstrap", `127.0.0.1:${base}`];
+    await promisify(execFile)(process.execPath, command);
     for (const service of this.#services) await service.untilApplied();
   }
 

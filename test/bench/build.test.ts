@@ -8,9 +8,7 @@ import { importFrom } from "../../bench/quorate/build.ts";
 
 test.each([
   ["quorate/raft/client", "./raft/client"],
-  ["quorate/raft/client", "./raft-clients"],
   ["quorate/integrations", "./integrations"],
-  ["quorate/integrations", "./adapters"],
 ] as const)("the benchmark finds %s in a build that exports it as %s", async (name, exported) => {
   const folder = await mkdtemp(join(tmpdir(), "quorate-build-"));
   onTestFinished(() => rm(folder, { recursive: true }));
