@@ -20,6 +20,8 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+          # The test of an upgrade builds the last release.
+          fetch-depth: 0
       - uses: actions/setup-node@v6
         with:
           node-version: ^26.13.0

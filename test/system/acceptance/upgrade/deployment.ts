@@ -1,4 +1,4 @@
-/** Three member processes, each of which runs the old or the new build. n2 is `quorate node`, and the others are services with `embed`. */
+/** Three member processes, each of which runs the old or the new build. For the store, n2 is `quorate node`, and the others are services with `embed`. */
 
 import { spawn, type ChildProcess } from "node:child_process";
 import { once } from "node:events";
@@ -12,6 +12,8 @@ export type Version = "old" | "new";
 
 /** The folder of each build. */
 export type Builds = Readonly<Record<Version, string>>;
+
+type Kind = "store" | "replicate";
 
 export const IDS = ["n1", "n2", "n3"] as const;
 
@@ -28,23 +30,25 @@ interface Member {
 export class Deployment {
   readonly endpoints: readonly string[];
   readonly folder: string;
+  readonly #kind: Kind;
   readonly #members = new Map<string, Member>();
 
-  private constructor(folder: string, basePort: number) {
+  private constructor(folder: string, basePort: number, kind: Kind) {
+    this.#kind = kind;
     this.folder = folder;
     this.endpoints = IDS.map((_, at) => `127.0.0.1:${basePort + at}`);
   }
 
   /** Creates a project for each build, in which `quorate` means this build. */
-  static async create(builds: Builds): Promise<Deployment> {
+  static async create(builds: Builds, kind: Kind = "store"): Promise<Deployment> {
     const folder = await temporaryFolder();
     for (const [version, build] of Object.entries(builds)) {
       await mkdir(join(folder, version, "node_modules"), { recursive: true });
       await symlink(build, join(folder, version, "node_modules/quorate"));
-      for (const file of ["bank.mjs", "service.mjs"])
+      for (const file of ["bank.mjs", "service.mjs", "ledger.mjs"])
         await cp(join(import.meta.dirname, file), join(folder, version, file));
     }
-    return new Deployment(folder, await freePorts());
+    return new Deployment(folder, await freePorts(), kind);
   }
 
   /** Starts a member, and resolves when it has ended. */
@@ -53,8 +57,8 @@ export class Deployment {
     const env = { QUORATE_ID: id, QUORATE_PEERS: peers, QUORATE_DATA: join(this.folder, id) };
     const place = ["--id", id, "--peers", peers, "--data", env.QUORATE_DATA];
     const member =
-      id !== "n2"
-        ? this.#spawn(version, ["service.mjs"], env)
+      id !== "n2" || this.#kind === "replicate"
+        ? this.#spawn(version, [this.#kind === "store" ? "service.mjs" : "ledger.mjs"], env)
         : this.#spawn(version, [this.#command(version), "node", ...place, "--modules", "bank.mjs"]);
     this.#members.set(id, member);
     return member.ended;

@@ -1,4 +1,4 @@
-/** Tests the promises of docs/reference/versions.md with real processes. The old build is this one, and the new build has the next format. */
+/** Tests the promises of docs/reference/versions.md with real processes. It upgrades from the last release to this build, and from this build to one with the next format. */
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
@@ -12,8 +12,10 @@ import { HistoryRecorder, type HistoryValue } from "../../../../sim/simulator/hi
 import { checkLinearizability } from "../../../../sim/simulator/history/linearizability.ts";
 import { defineModule, table, type Client } from "../../../../src/index.ts";
 import { ROOT } from "../../../support/example.ts";
-import { Deployment, IDS, type Version } from "./deployment.ts";
+import { Deployment, IDS, type Builds, type Version } from "./deployment.ts";
+import { depositor } from "./depositor.ts";
 import { newCalls, writeNextBuild } from "./next-build.ts";
+import { writeReleasedBuild } from "./released-build.ts";
 import { Repeated } from "./repeated.ts";
 
 const TIMEOUT_MS = 10 * 60_000;
@@ -27,19 +29,52 @@ const bank = defineModule("bank", {
   queries: { balance: (_tables, _name: string): number => 0 },
 });
 
-const builds = { old: ROOT, new: mkdtempSync(join(tmpdir(), "quorate-test-")) };
+const toNext = { old: ROOT, new: mkdtempSync(join(tmpdir(), "quorate-test-")) };
+const fromRelease = { old: mkdtempSync(join(tmpdir(), "quorate-test-")), new: ROOT };
 
-beforeAll(() => writeNextBuild(builds.new));
-afterAll(() => rmSync(builds.new, { recursive: true }));
+beforeAll(
+  () => Promise.all([writeNextBuild(toNext.new), writeReleasedBuild(fromRelease.old)]),
+  TIMEOUT_MS,
+);
+afterAll(() => {
+  for (const folder of [toNext.new, fromRelease.old]) rmSync(folder, { recursive: true });
+});
 
-async function clientOf(version: Version, endpoints: readonly string[]): Promise<Client> {
+/** The members that restart, each with its build and the signal that ends it. The last one completes the upgrade. */
+const STEPS = [
+  ["n1", "new", "SIGTERM"],
+  ["n2", "new", "SIGKILL"],
+  ["n2", "old", "SIGKILL"],
+  ["n1", "old", "SIGTERM"],
+  ["n3", "new", "SIGKILL"],
+  ["n1", "new", "SIGTERM"],
+  ["n2", "new", "SIGTERM"],
+] as const;
+
+/** Restarts a member with a build. The member then leads, is killed, and leads again. `step` waits for further calls. */
+async function replace(
+  deployment: Deployment,
+  [id, version, first]: (typeof STEPS)[number],
+  client: { transferLeadership(id: string): Promise<unknown> },
+  step: () => Promise<unknown>,
+): Promise<void> {
+  for (const signal of [first, "SIGKILL"] as const) {
+    await deployment.end(id, signal);
+    await step();
+    void deployment.start(id, version);
+    await expect.poll(() => client.transferLeadership(id).then(() => id), LONG_TIMEOUT).toBe(id);
+    await step();
+  }
+}
+
+async function clientOf(build: string, endpoints: readonly string[]): Promise<Client> {
   const options = {
     endpoints,
     timeoutMs: LONG_TIMEOUT.timeout,
     leaseTtlMs: 20_000,
     logger: SILENT,
   };
-  const client = (await clientsOf(builds[version]))(options);
+  const client = (await clientsOf(build))(options);
   onTestFinished(() => client.close());
   return client;
 }
@@ -124,7 +159,6 @@ async function checkJobs(client: Client, ids: readonly string[]): Promise<void> 
 
 /** Starts the old build on the data of an upgraded member that was killed, and of one that was stopped. */
 async function checkRefusals(deployment: Deployment, client: Client): Promise<void> {
-  const results = async () => (await client.verify()).members.map(({ result }) => result);
   for (const [id, signal] of [
     ["n2", "SIGKILL"],
     ["n1", "SIGTERM"],
@@ -136,7 +170,7 @@ async function checkRefusals(deployment: Deployment, client: Client): Promise<vo
     const expected = signal === "SIGKILL" ? { ...before, guard: expect.any(String) } : before;
     expect(await contentOf(join(deployment.folder, id))).toEqual(expected);
     void deployment.start(id, "new");
-    await expect.poll(results, LONG_TIMEOUT).toEqual(IDS.map(() => "equal"));
+    await expectEqualStates(client);
   }
 }
 
@@ -157,76 +191,102 @@ async function contentOf(folder: string): Promise<Record<string, string>> {
   return content;
 }
 
+/** Upgrades a cluster of the store under load, and checks its data. `whileMixed` runs after each step that leaves an old member. */
+async function upgradeStore(
+  builds: Builds,
+  whileMixed: (client: Client) => Promise<void>,
+): Promise<{ deployment: Deployment; old: Client; client: Client }> {
+  const deployment = await Deployment.create(builds);
+  for (const id of IDS) void deployment.start(id, "old");
+  const old = await clientOf(builds.old, deployment.endpoints);
+  const client = await clientOf(builds.new, deployment.endpoints);
+  await fill(old);
+  const held = await old.lock("held").acquire();
+  const waiting = client.lock("held").acquire();
+  const load = new Load();
+  load.add("old", old);
+  load.add("new", client);
+  await load.step();
+
+  for (const step of STEPS) {
+    await replace(deployment, step, client, () => load.step());
+    if (step !== STEPS.at(-1)) await whileMixed(client);
+  }
+  await load.step();
+  await load.end();
+
+  expect(checkLinearizability(load.history.operations)).toMatchObject({ type: "linearizable" });
+  expect(held.signal.aborted).toBe(false);
+  expect(await Promise.race([waiting, Promise.resolve("waits")])).toBe("waits");
+  const { token } = held;
+  await held.release();
+  expect((await waiting).token).toBeGreaterThan(token);
+  await checkJobs(client, load.jobs);
+  await checkData(client);
+  return { deployment, old, client };
+}
+
+async function expectEqualStates(client: Client): Promise<void> {
+  const results = async () => (await client.verify()).members.map(({ result }) => result);
+  await expect.poll(results, LONG_TIMEOUT).toEqual(IDS.map(() => "equal"));
+}
+
 test(
-  "an upgrade with kills and a way back loses nothing, repeats nothing, and enables the new commands at its end",
+  "an upgrade of the store from the last release, with kills and a way back, loses nothing and repeats nothing",
   { timeout: TIMEOUT_MS },
   async () => {
-    const deployment = await Deployment.create(builds);
+    const { old, client } = await upgradeStore(fromRelease, expectEqualStates);
+
+    await expectEqualStates(client);
+    expect(await old.use(bank).balance("ann")).toBe(1);
+  },
+);
+
+test(
+  "an upgrade of replicate from the last release, with kills and a way back, loses nothing and repeats nothing",
+  { timeout: TIMEOUT_MS },
+  async () => {
+    const deployment = await Deployment.create(fromRelease, "replicate");
     for (const id of IDS) void deployment.start(id, "old");
-    const old = await clientOf("old", deployment.endpoints);
-    const client = await clientOf("new", deployment.endpoints);
-    const calls = await newCalls(builds.new, client, "sum");
-    await fill(old);
-    const held = await old.lock("held").acquire();
-    const waiting = client.lock("held").acquire();
-    const load = new Load();
-    load.add("old", old);
-    load.add("new", client);
-    await load.step();
+    const newer = await depositor(fromRelease.new, "new", deployment.endpoints);
+    const all = [await depositor(fromRelease.old, "old", deployment.endpoints), newer];
+    const step = () => Promise.all(all.map(({ user }) => user.step(20)));
+    await step();
 
-    /** Restarts a member with a build. The member then leads, is killed, and leads again. */
-    async function replace(id: string, version: Version, first: NodeJS.Signals): Promise<void> {
-      for (const signal of [first, "SIGKILL"] as const) {
-        await deployment.end(id, signal);
-        await load.step();
-        void deployment.start(id, version);
-        await expect
-          .poll(() => client.transferLeadership(id).then(() => id), LONG_TIMEOUT)
-          .toBe(id);
-        await load.step();
-      }
-    }
+    for (const each of STEPS) await replace(deployment, each, newer.client, step);
+    await Promise.all(all.map(({ user }) => user.end()));
 
-    for (const [id, version, signal] of [
-      ["n1", "new", "SIGTERM"],
-      ["n2", "new", "SIGKILL"],
-      ["n2", "old", "SIGKILL"],
-      ["n1", "old", "SIGTERM"],
-      ["n3", "new", "SIGKILL"],
-      ["n1", "new", "SIGTERM"],
-    ] as const) {
-      await replace(id, version, signal);
-      for (const call of calls)
+    await expect
+      .poll(() => deployment.quorate("new", "verify"), LONG_TIMEOUT)
+      .toMatchObject({ code: 0 });
+  },
+);
+
+test(
+  "an upgrade to the next format with kills and a way back loses nothing, repeats nothing, and enables the new commands at its end",
+  { timeout: TIMEOUT_MS },
+  async () => {
+    const { deployment, old, client } = await upgradeStore(toNext, async (mixed) => {
+      for (const call of await newCalls(toNext.new, mixed, "sum"))
         await expect(call()).rejects.toMatchObject({
           code: "RAFT_FORMAT_VERSION",
           outcome: "rejected",
         });
-    }
-    await replace("n2", "new", "SIGTERM");
-    for (const call of calls)
-      await expect.poll(() => call().then(() => true), LONG_TIMEOUT).toBe(true);
-    await load.step();
-    await load.end();
+    });
 
+    for (const call of await newCalls(toNext.new, client, "sum"))
+      await expect.poll(() => call().then(() => true), LONG_TIMEOUT).toBe(true);
     expect((await old.get("sum")).value).toBe(9);
-    expect(checkLinearizability(load.history.operations)).toMatchObject({ type: "linearizable" });
-    expect(held.signal.aborted).toBe(false);
-    expect(await Promise.race([waiting, Promise.resolve("waits")])).toBe("waits");
-    const { token } = held;
-    await held.release();
-    expect((await waiting).token).toBeGreaterThan(token);
-    await checkJobs(client, load.jobs);
-    await checkData(client);
     await checkRefusals(deployment, client);
   },
 );
 
 test("the new build restores a backup of the old one, and raises its format version", async () => {
-  const deployment = await Deployment.create(builds);
+  const deployment = await Deployment.create(toNext);
   const [address = ""] = deployment.endpoints;
   const [file, data] = [join(deployment.folder, "backup"), join(deployment.folder, "n1")];
   void deployment.start("n1", "old", ["n1"]);
-  const old = await clientOf("old", [address]);
+  const old = await clientOf(toNext.old, [address]);
   await fill(old);
   await old.close();
   expect(await deployment.quorate("old", "backup", file)).toMatchObject({ code: 0 });
@@ -239,9 +299,9 @@ test("the new build restores a backup of the old one, and raises its format vers
   ).toMatchObject({ code: 0 });
   void deployment.start("n1", "new", ["n1"]);
 
-  const client = await clientOf("new", [address]);
+  const client = await clientOf(toNext.new, [address]);
   await checkData(client);
-  for (const call of await newCalls(builds.new, client, "sum"))
+  for (const call of await newCalls(toNext.new, client, "sum"))
     await expect.poll(() => call().then(() => true), LONG_TIMEOUT).toBe(true);
   expect((await client.get("sum")).value).toBe(9);
 });
