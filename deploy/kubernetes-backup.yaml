@@ -25,7 +25,7 @@ spec:
           restartPolicy: Never
           containers:
             - name: quorate
-              image: quorate:0.4.0
+              image: quorate:0.5.0
               args: [backup, /backups, --keep=7]
               env:
                 - { name: QUORATE_ENDPOINTS, value: "quorate:7000" }

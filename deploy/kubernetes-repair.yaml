@@ -6,7 +6,7 @@ metadata:
 spec:
   containers:
     - name: quorate
-      image: quorate:0.4.0
+      image: quorate:0.5.0
       # The first process of a container ignores SIGTERM unless it has a handler.
       command: [sh, -c, "trap exit TERM; sleep infinity & wait"]
       volumeMounts: [{ name: data, mountPath: /data }, { name: tmp, mountPath: /tmp }]

@@ -41,7 +41,7 @@ spec:
     spec:
       containers:
         - name: quorate
-          image: quorate:0.4.0
+          image: quorate:0.5.0
           args:
             - node
             - --id=$(POD_NAME)

@@ -2,7 +2,7 @@
 // @module-tag slow
 
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { globSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -45,11 +45,19 @@ async function exportsOf(paths: readonly string[]): Promise<unknown> {
   return JSON.parse(await outputOf(process.execPath, "--input-type=module", "--eval", program));
 }
 
-test("the package has no script that npm runs during an installation", () => {
+test("npm runs no script when it installs the packed file, and builds the package when it installs from git", () => {
   const scripts = Object.keys(manifest.scripts);
   expect(
     scripts.filter((name) => /^(?:pre|post)?(?:install|prepare)$|^prepublish$/.test(name)),
-  ).toEqual([]);
+  ).toEqual(["prepare"]);
+});
+
+test("only the dependencies whose internals or exact bytes the package needs are pinned, and it imports them itself", () => {
+  const pinned = Object.entries(manifest.dependencies).filter(([, range]) => /^\d/.test(range));
+  expect(pinned.map(([name]) => name)).toEqual(["classic-level", "koffi", "msgpackr"]);
+  // `level` accepts any classic-level 3.x, so it would bypass the pin.
+  const sources = globSync("src/**/*.ts", { cwd: root });
+  expect(sources.filter((path) => /(?:from |import\()"level"/.test(textOf(path)))).toEqual([]);
 });
 
 test("each entry point has the same exports as its module", async () => {

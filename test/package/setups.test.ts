@@ -102,12 +102,12 @@ const mustBeExternal = (name: string): unknown =>
   expect.stringMatching(new RegExp(`^RAFT_UNSUPPORTED .*${name}.*--external:quorate`));
 
 test("a member without koffi says that a bundle must leave quorate external", async () => {
-  const lines = await openIn(await libraryWith("level"));
+  const lines = await openIn(await libraryWith("classic-level"));
   expect(lines).toEqual([mustBeExternal("koffi"), mustBeExternal("koffi")]);
 });
 
 test("a member whose koffi lacks its binary says which files to deploy", async () => {
-  const library = await libraryWith("level");
+  const library = await libraryWith("classic-level");
   await cp(join(root, "node_modules/koffi"), join(library, "node_modules/koffi"), {
     recursive: true,
   });
@@ -117,19 +117,19 @@ test("a member whose koffi lacks its binary says which files to deploy", async (
   expect(line).toMatch(/^RAFT_UNSUPPORTED .*node_modules\/@koromix$/);
 });
 
-test("tables without level say that a bundle must leave quorate external", async () => {
-  expect(await openIn(await libraryWith("koffi"))).toEqual([mustBeExternal("level")]);
+test("tables without classic-level say that a bundle must leave quorate external", async () => {
+  expect(await openIn(await libraryWith("koffi"))).toEqual([mustBeExternal("classic-level")]);
 });
 
 test.each(["missing", "for another system"])(
   "tables say how to compile classic-level if its binary is %s",
   async (kind) => {
     const library = await libraryWith("koffi", "abstract-level", "module-error", "node-gyp-build");
-    for (const name of ["node_modules/level", "node_modules/classic-level"])
-      await cp(join(root, name), join(library, name), {
-        recursive: true,
-        filter: (path) => !/(?:prebuilds|deps)$/.test(path),
-      });
+    const name = "node_modules/classic-level";
+    await cp(join(root, name), join(library, name), {
+      recursive: true,
+      filter: (path) => !/(?:prebuilds|deps)$/.test(path),
+    });
     const binary = `node_modules/classic-level/prebuilds/${process.platform}-${process.arch}/classic-level.node`;
     if (kind !== "missing") await cp(join(root, "LICENSE"), join(library, binary));
 

@@ -26,8 +26,8 @@ export class LevelHost implements DatabaseHost, StoreReader {
       this.#database = undefined;
       await former?.close();
       if (opening === undefined) return;
-      const { Level } = await import("level");
-      const database = new Level(opening.location, opening.settings) as Database;
+      const { ClassicLevel } = await import("classic-level");
+      const database = new ClassicLevel<string, Uint8Array>(opening.location, opening.settings);
       await database.open();
       this.#database = database;
     };

@@ -123,7 +123,7 @@ test("store rule 182: namespaces are kept apart and are cleared, also if Keyv do
 test("cache-manager shares a result between two instances", async () => {
   await using db = await testCluster();
   const caches = [db, db.connect()].map((each) =>
-    createCache({ stores: [new Keyv({ store: keyvStore(each) })], ttl: HOUR_MS }),
+    createCache({ stores: [new Keyv6({ store: keyvStore(each) })], ttl: HOUR_MS }),
   );
 
   const results = [];
