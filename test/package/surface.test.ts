@@ -1,5 +1,6 @@
 /**
  * Holds the public surface in `exports.txt`: every export with its options, fields and methods, and every command with its flags.
+ * `declarations.txt` has the parameters and the types.
  * After a change that you intend, run `npm run build && npx vitest run test/package/surface.test.ts -u`, and review the difference.
  */
 // @module-tag slow
@@ -14,6 +15,7 @@ import { API, SymbolFlags } from "typescript/sync";
 import type { Checker, Symbol as Declared, Type } from "typescript/sync";
 import { beforeAll, expect, test } from "vitest";
 import { COMMANDS } from "../../src/tools/cli/run.ts";
+import { declarationsOf } from "./declarations.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const load = createRequire(import.meta.url);
@@ -132,6 +134,14 @@ test("the exports and the commands are those in exports.txt", async () => {
 
   const text = sections.map((lines) => `${lines.join("\n")}\n`).join("\n");
   await expect(text).toMatchFileSnapshot("exports.txt");
+});
+
+test("the parameters and types of the exports are those in declarations.txt", async () => {
+  const exported = ENTRY_POINTS.flatMap(({ path, file }) =>
+    all.filter((each) => each.path === path).map(({ name }) => [file, name] as const),
+  );
+
+  await expect(declarationsOf(exported)).toMatchFileSnapshot("declarations.txt");
 });
 
 test("a name means the same in all entry points", () => {
