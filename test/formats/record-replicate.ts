@@ -19,6 +19,8 @@ import { placeIn, PLACES, sumIn, type Build, type Place } from "./programs.ts";
 export interface ReplicateRecording {
   /** The number of the last acknowledged `add`, by the name of the folder. */
   readonly fences: Readonly<Record<string, number>>;
+  /** What the command `crash` has left in the total. Recordings without this field have 1000. */
+  readonly crashed?: number;
   /** The commands that a remote client has sent to a new member, and the answers. */
   readonly messages: readonly Readonly<Record<"name" | "command" | "result", string>>[];
 }
@@ -35,6 +37,7 @@ interface Life {
 interface Member {
   readonly node: { status(): { address: string }; verify(): Promise<unknown> };
   propose(...call: unknown[]): Promise<unknown>;
+  read(select: (state: { total: number }) => number): Promise<number>;
   version(): Promise<number>;
   ready(): Promise<void>;
   close(): Promise<void>;
@@ -72,7 +75,8 @@ const TASKS = {
     await member.ready();
     assert.equal(await member.version(), 2);
     await assert.rejects(call(member, "crash"), { code: "RAFT_APPLY_FAILED" });
-    fs.writeSync(1, JSON.stringify(await fill(member, "second")));
+    const crashed = (await member.read(({ total }) => total)) - BATCH;
+    fs.writeSync(1, JSON.stringify([await fill(member, "second"), crashed]));
     if (at.place === "folder" && !at.isKilled) await backUp(member);
     return member;
   },
@@ -210,12 +214,13 @@ function record(): void {
   assert.ok(!fs.existsSync(target), `${target} exists, and a recording is never replaced`);
   fs.mkdirSync(target, { recursive: true });
   const fences: Record<string, unknown> = {};
+  let crashed: unknown;
   for (const place of PLACES)
     for (const isKilled of [false, true]) {
       const name = `${place}-${isKilled ? "killed" : "closed"}`;
       if (isPreview) run(name, "without-field", isKilled, place);
       run(name, "first", isKilled, place);
-      fences[name] = run(name, "second", isKilled, place);
+      [fences[name], crashed] = run(name, "second", isKilled, place) as unknown[];
     }
   for (const isKilled of [false, true]) run("class", "class", isKilled);
   const messages = isPreview ? [] : run("messages", "messages", false);
@@ -227,7 +232,7 @@ function record(): void {
       fs.rmSync(join(target, task, "log/watermark"));
     }
   shrink();
-  const text = JSON.stringify({ fences, messages }, undefined, 2);
+  const text = JSON.stringify({ fences, crashed, messages }, undefined, 2);
   fs.writeFileSync(join(target, "replicate.json"), `${text}\n`);
 }
 

@@ -1,13 +1,14 @@
 /**
- * `npm run tool -- record-formats` records the formats of this build in the folder whose name is the version in `package.json`. Until this version is
- * released, it replaces an earlier recording.
+ * `npm run tool -- record-formats` records the formats of this build in a new folder, which `recording-name.ts` names. It never replaces a
+ * recording.
  */
 
-import { cp, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
-import { existsSync } from "node:fs";
+import { execFile } from "node:child_process";
+import { cp, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
 import os from "node:os";
 import { join } from "node:path";
+import { promisify } from "node:util";
 import { readBackup, writeBackup } from "../../src/raft/storage/backup-file.ts";
 import { bootstrapCluster } from "../../src/tools/admin/bootstrap.ts";
 import { MemberClient } from "../../src/raft/client/member-client.ts";
@@ -44,6 +45,7 @@ import {
   SEGMENT_BYTES,
 } from "./recording.ts";
 import type { Recording } from "./recording.ts";
+import { freeName } from "./recording-name.ts";
 import { fillStore } from "./scenario.ts";
 import type { Propose } from "./scenario.ts";
 
@@ -286,12 +288,7 @@ function textOf(recording: Recording): string {
   return `{\n${parts.join(",\n")}\n}\n`;
 }
 
-const target = join(ROOT, version());
-const changelog = await readFile(join(ROOT, "../../CHANGELOG.md"), "utf8");
-if (existsSync(target) && !changelog.includes(`## ${version()}\n\nNot released yet.`))
-  throw new Error(
-    `${target} exists, and the changelog does not say "Not released yet.": raise the version in package.json, because a released recording never changes`,
-  );
+const target = join(ROOT, freeName(ROOT, version()));
 
 // Leases contain the name of the host.
 os.hostname = () => "recorder";
@@ -300,7 +297,12 @@ syncBuiltinESMExports();
 const temporary = await mkdtemp(join(os.tmpdir(), "quorate-formats-"));
 try {
   await record(temporary);
-  await rm(target, { recursive: true, force: true });
+  const program = [
+    join(ROOT, "record-replicate.ts"),
+    join(ROOT, "../.."),
+    join(temporary, "replicate"),
+  ];
+  await promisify(execFile)(process.execPath, program);
   await cp(temporary, target, { recursive: true, filter: (path) => !WITHOUT_DATA.test(path) });
 } finally {
   await rm(temporary, { recursive: true });

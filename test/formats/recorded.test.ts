@@ -1,5 +1,6 @@
 /** Tests that this build keeps the promises of docs/reference/versions.md to each recorded version. docs/contributing/releases.md says how to record one. */
 
+import { execFileSync } from "node:child_process";
 import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -54,6 +55,7 @@ import {
   SECRET,
   SEGMENT_BYTES,
 } from "./recording.ts";
+import { freeName } from "./recording-name.ts";
 import { listTwoPhase, twoPhase } from "../../src/store/two-phase/index.ts";
 import { pathsIn } from "../support/paths.ts";
 
@@ -295,6 +297,25 @@ describe("the recordings are complete (if not, run npm run tool -- record-format
     const changelog = readFileSync(join(ROOT, "../../CHANGELOG.md"), "utf8");
     expect(versions).toContain(currentVersion());
     expect(changelog).toContain(`\n## ${currentVersion()}`);
+  });
+
+  test("a new recording gets a name that no commit has used, even if that folder is deleted @slow", () => {
+    const folder = mkdtempSync(join(tmpdir(), "quorate-formats-"));
+    onTestFinished(() => rmSync(folder, { recursive: true }));
+    const git = (...args: string[]) =>
+      execFileSync("git", ["-c", "user.name=test", "-c", "user.email=test@example.com", ...args], {
+        cwd: folder,
+      });
+    git("init", "--quiet");
+    expect(freeName(folder, "1.0.0")).toBe("1.0.0");
+
+    for (const name of ["1.0.0", "1.0.0-2"])
+      cpSync(join(ROOT, "0.4.0", BACKUP), join(folder, name, BACKUP));
+    git("add", "1.0.0");
+    git("commit", "--quiet", "--message", "Record");
+    rmSync(join(folder, "1.0.0"), { recursive: true });
+
+    expect(freeName(folder, "1.0.0")).toBe("1.0.0-3");
   });
 
   test("each kind of message, command and query is recorded", () => {

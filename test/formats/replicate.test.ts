@@ -53,8 +53,7 @@ async function examine({ read, call, version }: Awaited<ReturnType<typeof start>
 
 /** Returns what `examine` must find in a recorded folder. */
 function recorded(version: string, folder: string) {
-  // These builds keep the change that a command has made before its exception.
-  const crashed = [PREVIEW, "0.4.0"].includes(version) ? 1000 : 0;
+  const { fences, crashed = 1000 } = replicateRecordingOf(version);
   return {
     values: { first: eachValue(), second: eachValue() },
     order: Object.keys(eachValue()),
@@ -62,7 +61,7 @@ function recorded(version: string, folder: string) {
     frozen: { a: 1 },
     total: 2 * BATCH + crashed,
     totalAtSwitch: BATCH,
-    fence: replicateRecordingOf(version).fences[folder],
+    fence: fences[folder],
     late: "added",
     version: 2,
     touched: [3, 3],
