@@ -17,6 +17,9 @@ type OnUnserializable = (problem: string) => void;
 /** The source of a text: our own encoder, a command in the log, or a command that a client has just sent. */
 export type Origin = "trusted" | "logged" | "new";
 
+/** The property by which a part of the state that a user's function has got gives what it stands for: the real object, or a draft's handle. */
+export const STANDS_FOR: unique symbol = Symbol("stands for");
+
 /** Maximum nesting depth. The limit of the stack would differ between members. */
 const MAX_DEPTH = 500;
 
@@ -68,6 +71,8 @@ export function kindOf(value: object): string {
   if (prototype === Object.prototype) return "Object";
   if (prototype === Array.prototype) return "Array";
   if (prototype === null) return isDate(value) ? "Date" : "bare";
+  if (prototype === Map.prototype) return "Map";
+  if (Object.hasOwn(prototype, STANDS_FOR)) return prototype.constructor.name;
   if (isDate(value) && !addsMethods(prototype)) return "Date";
   // After `rows[key] = row` with the key `__proto__`, the prototype is data from a command.
   if (prototype.constructor?.prototype !== prototype)
@@ -216,8 +221,9 @@ class Converter {
     this.#isCopy = isCopy;
   }
 
-  convert(item: unknown): unknown {
-    if (isJsonLeaf(item)) return item;
+  convert(given: unknown): unknown {
+    if (isJsonLeaf(given)) return given;
+    const item = isObject(given) ? withoutView(given) : given;
     if (!isObject(item)) {
       const isBig = typeof item === "bigint" && (item >= TOO_BIG || -item >= TOO_BIG);
       if (isBig && this.#name === "input") this.#refuse(TOO_MANY_DIGITS);
@@ -274,6 +280,12 @@ class Converter {
   }
 }
 
+/** Returns the real object behind the view of a read, which is much faster to walk. */
+function withoutView(value: object): object {
+  const source: unknown = Reflect.get(value, STANDS_FOR);
+  return isObject(source) && kindOf(source) === kindOf(value) ? source : value;
+}
+
 function isJsonLeaf(value: unknown): boolean {
   if (typeof value === "number") return Number.isFinite(value) && !Object.is(value, -0);
   return typeof value === "string" || typeof value === "boolean" || value === null;
@@ -296,7 +308,7 @@ function isDense(list: readonly unknown[]): boolean {
 }
 
 /** Copies bytes to their own memory. Otherwise a command could see the shared pool of `Buffer`, whose content differs between members. */
-function bytesOf(kind: string, source: Uint8Array): Uint8Array {
+export function bytesOf(kind: string, source: Uint8Array): Uint8Array {
   const bytes = emptyOf(kind, source.length) as Uint8Array;
   bytes.set(source);
   return bytes;
