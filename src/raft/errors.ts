@@ -137,13 +137,6 @@ function hidden(text: string): string {
   return text.replace(/[^\s,]{32,}/g, (word) => (PLACE.test(word) ? word : "<a long text>"));
 }
 
-/** The error with which a snapshot ends if it would change a value. It does not stop the node. @internal */
-export class Unserializable extends RaftError {
-  constructor(problem: string) {
-    super("RAFT_UNSUPPORTED", `the state cannot be saved, because ${problem}`);
-  }
-}
-
 /** Creates the error of a command, read or call that certainly has no effect. */
 export function rejection(
   code: RaftErrorCode,

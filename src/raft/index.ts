@@ -76,6 +76,7 @@ export type { Discover } from "./interfaces/transport.ts";
 export type { Diagnostics, NodeStatus } from "./node/status.ts";
 export { jsonCommand } from "./definition/commands.ts";
 export type { JsonCommand } from "./definition/commands.ts";
+export { copy } from "./definition/draft/copier.ts";
 export { defineState } from "./definition/definition.ts";
 export type {
   CallArguments,
@@ -87,7 +88,7 @@ export type { MonitoringEvents } from "./util/diagnostics-channels.ts";
 export { Metrics, onEvent } from "./util/metrics.ts";
 export { isRefusal, Refusal } from "./util/refusal.ts";
 export type { StandardSchema } from "./util/schemas.ts";
-export type { ReplicateOptions, ServiceOptions } from "./replicate/options.ts";
+export type { ReplicateOptions, ServiceOptions, StateReadOptions } from "./replicate/options.ts";
 export { replicate } from "./replicate/replicate.ts";
 export type { Replica, Replicated } from "./replicate/replicate.ts";
 export { fileStorage } from "./storage/file-storage.ts";

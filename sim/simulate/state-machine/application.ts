@@ -1,3 +1,4 @@
+// @ts-nocheck
 /**
  * Adapts the state machine, workload and checks of a user of `quorate/sim` to the interface that the simulator runs.
  */

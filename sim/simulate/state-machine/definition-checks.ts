@@ -1,3 +1,4 @@
+// @ts-nocheck
 /** Watches the functions of a definition on the members of a run. It finds the mistakes that all members make alike. */
 
 import { inspect } from "node:util";

@@ -62,7 +62,7 @@ export function observedStorage(
       return "nowhere";
     },
     dropAside: async () => undefined,
-    openScratch: () => storage.openScratch?.(),
+    watermark: () => storage.watermark?.(),
     checkFiles: async () => await storage.checkFiles?.(),
     close: () => storage.close(),
   };

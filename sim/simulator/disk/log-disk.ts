@@ -9,7 +9,6 @@
 
 import type { Damage } from "../engine/trace.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
-import type { ScratchFile } from "../../../src/raft/interfaces/storage.ts";
 import type { LogFile, LogFolder } from "../../../src/raft/storage/log/folder.ts";
 import type { Device, DiskFailure, WriteKind } from "./device.ts";
 import type { MayDamage, SimDisk } from "./disk.ts";
@@ -37,8 +36,6 @@ export class LogDisk implements SimDisk {
   #rot = 0;
   /** Whether a record is being written. */
   #isWriting = false;
-  /** The content of the scratch file. A power cut erases it while a process has it open. */
-  readonly #scratch = { text: "", isOpen: false };
 
   constructor(device: Device) {
     this.device = device;
@@ -90,10 +87,6 @@ export class LogDisk implements SimDisk {
     const before = this.#log.number;
     const how = this.device.rng.chance(500_000) ? "power" : "kill";
     this.#files.crash(how);
-    if (how === "power" && this.#scratch.isOpen) {
-      this.#scratch.text = "";
-      this.powerCuts += 1;
-    }
     this.#readAll();
     const isLost = this.#isWriting && this.#log.number === before;
     this.#isWriting = false;
@@ -129,20 +122,10 @@ export class LogDisk implements SimDisk {
           () => files.sync(),
           () => this.#onNames(),
         ),
-      openScratch: () => this.#scratchFor(actor),
       close: async () => {
-        if (this.#owner === actor) [this.#owner, this.#scratch.isOpen] = [undefined, false];
+        if (this.#owner === actor) this.#owner = undefined;
       },
     };
-  }
-
-  #scratchFor(actor: Actor): ScratchFile {
-    const scratch = this.#scratch;
-    const replace = (text: string): void => {
-      if (this.#owner === actor) scratch.text = text;
-    };
-    scratch.isOpen ||= this.#owner === actor;
-    return { found: scratch.text, replace, append: (text) => replace(scratch.text + text) };
   }
 
   #fileFor(actor: Actor, content: Content): LogFile {

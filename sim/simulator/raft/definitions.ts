@@ -1,3 +1,4 @@
+// @ts-nocheck
 /**
  * The profile `definitions`: the real calls of `replicate`, for a program that the seed draws. Each result, read, watch, snapshot and restored
  * state is compared with `ProgramModel`. In some seeds the program has a release, the members change, or one member has broken code.

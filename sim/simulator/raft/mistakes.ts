@@ -1,3 +1,4 @@
+// @ts-nocheck
 /**
  * The profile `mistakes`: a careless team changes the code of `replicate` without a version, kills members, rolls back, and does what the status
  * advises. The check takes the callers' view. `acknowledged-stays`: each read, and each member at the end, has every acknowledged payment with

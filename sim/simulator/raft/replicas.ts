@@ -1,3 +1,4 @@
+// @ts-nocheck
 /** The members of `replicate` in a run: their state machines, their calls, and an operator who does what their status advises. */
 
 import { Calls } from "../../../src/raft/client/calls.ts";

@@ -134,7 +134,8 @@ const GENTLE = {
   recordedBytes: [1],
   batchedMessagesLength: [1],
   ownLoads: [1, 2],
-  ...TURNS,
+  partBytes: [64, 300],
+  patchBytesInFlight: [1, 300],
 } as const satisfies Record<
   | Exclude<keyof Limits, keyof (typeof HARSH & typeof SCARCE) | "historyBlockBytes">
   | "runningBytes"

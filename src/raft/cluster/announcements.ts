@@ -104,7 +104,6 @@ export class Announcements implements Part {
           ?.formatVersion,
         canLead: responds && !isIneligible && isVoter(configuration, id),
         isIneligible,
-        keepsUp: peer !== undefined && peer.health.lastApplied >= peer.health.awaitedIndex,
         answer: (text) => {
           const answer = { type: "AnnouncementResponse", from: options.id, to: id, text } as const;
           if (isSelf) this.#receive(answer);

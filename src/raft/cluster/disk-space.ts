@@ -10,6 +10,7 @@ import { isVoter } from "../core/membership.ts";
 import { configurationOf, type RaftState } from "../core/state.ts";
 import type { LogIndex, NodeId } from "../core/types.ts";
 import { messageOf, rejection, type RaftError } from "../errors.ts";
+import type { Run } from "../interfaces/extension.ts";
 import { whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { SpaceReport } from "../interfaces/transport.ts";
@@ -157,6 +158,31 @@ export class Space implements Part {
     return refusal;
   }
 
+  /**
+   * Like `refusalOf`, for the entries of a command that the leader has run. It counts their size instead of that of the command. A run that
+   * does not make the state smaller needs room, and only a small one may use the reserve.
+   */
+  refusalOfRun(
+    bytes: number,
+    commandBytes: number,
+    run: Pick<Run, "shrinks">,
+  ): RaftError | undefined {
+    const { storage, name } = this.#settings;
+    const isTooLarge = bytes > KIB && bytes > (storage.diskUsage?.availableBytes ?? Infinity);
+    const fullest = this.#fullest ?? (isTooLarge ? { name, level: "full" } : undefined);
+    const needsRoom = fullest !== undefined && (bytes > KIB || fullest.level === "exhausted");
+    if (
+      needsRoom &&
+      !(
+        run.shrinks() &&
+        (bytes < SMALL_APPEND_BYTES || this.hasRoomFor(bytes, "the patch of a command"))
+      )
+    )
+      return noSpaceOn(fullest.name);
+    this.#acceptedBytes += Math.max(0, bytes - commandBytes);
+    return undefined;
+  }
+
   #onReport(report: SpaceReport): void {
     const { state } = this.#node;
     if (state.leadership?.progress.has(report.from) === true) this.#record(report, state);
@@ -195,10 +221,7 @@ export class Space implements Part {
     const fullest = this.#fullest;
     const isRefused =
       advice === "refuse" || (advice === "use-reserve" && fullest?.level === "exhausted");
-    if (fullest !== undefined && isRefused) {
-      const text = `the disk of ${fullest.name} has no room for new data: ${ADVICE}`;
-      return rejection("RAFT_NO_SPACE", text);
-    }
+    if (fullest !== undefined && isRefused) return noSpaceOn(fullest.name);
     if (!isCrowded || (advice === "accept" && command.length <= KIB)) return undefined;
     const text = "disk space is low, and the members must first store the earlier commands";
     return rejection("RAFT_OVERLOADED", text);
@@ -318,4 +341,8 @@ function levelOf(
   if (availableBytes < -0.75 * reserveBytes) return "exhausted";
   if (availableBytes <= (isFull(former) ? reserveBytes / 16 : 0)) return "full";
   return availableBytes < Math.max(usedBytes / 4, reserveBytes / 2) ? "low" : "ok";
+}
+
+function noSpaceOn(name: string): RaftError {
+  return rejection("RAFT_NO_SPACE", `the disk of ${name} has no room for new data: ${ADVICE}`);
 }

@@ -32,19 +32,26 @@ export function jsonCommand(name: string, input?: unknown): Uint8Array {
 
 /** The first characters of payloads, and of results that are not plain JSON. @internal */
 export const MARK = {
-  /** A payload with one command whose input the schema has not parsed yet. It never enters the log. */
+  /** A payload with one command whose input the schema has not parsed yet. */
   raw: "+",
   /** A payload with one parsed command. */
   parsed: "\n",
   /** A payload with the name of the sender, followed by payloads of the kind `parsed`. The result has one line for each of them. */
   batch: "*",
-  /** A payload with a `Decision` of the leader. */
-  decision: "=",
+  /** A payload with which the leader runs `upgrade`. */
+  upgrade: "^",
+  /** The log has only the following three; see `entries.ts`. */
+  start: "=",
+  part: "-",
+  run: "%",
   refusal: "!",
   error: "?",
-  /** Stands in for a result that is too large for its batch. The line has the command's number and a checksum, by which the sender finds its own copy. */
+  /** Stands in for a result that is too large for its batch. The line has its place in the log, by which the sender finds its own copy. */
   kept: ">",
 } as const;
+
+/** @internal */
+export const NOT_JSON = "the command is not a name with JSON: use jsonCommand";
 
 /** @internal */
 export const NAME_RULE = "1 to 128 characters, without control characters";
@@ -65,7 +72,7 @@ export function lineOf(name: string, input: unknown, isKnown = false): string {
   }
 }
 
-/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop every member. It throws only for the origin `"new"`. @internal */
+/** Reverses `lineOf`. Returns `undefined` for an invalid line, because an exception would stop the leader. It throws only for the origin `"new"`. @internal */
 export function commandFrom(
   line: string,
   origin: Origin,
@@ -80,16 +87,11 @@ export function commandFrom(
   }
 }
 
-/** Encodes what a command has returned, or its refusal. Never throws. @internal */
+/** Encodes what a command has returned, or its refusal. Throws like `toText`. @internal */
 export function resultLine(result: unknown): string {
-  try {
-    if (result === undefined) return "";
-    if (!isObject(result) || !isRefusal(result)) return toText("result", result);
-    return MARK.refusal + toText("refusal", { code: result.code, fields: result.fields });
-  } catch (error) {
-    const text = `the command was applied, but ${describeThrown(error)}`;
-    return errorLine("RAFT_APPLY_FAILED", "unknown", text);
-  }
+  if (result === undefined) return "";
+  if (!isObject(result) || !isRefusal(result)) return toText("result", result);
+  return MARK.refusal + toText("refusal", { code: result.code, fields: result.fields });
 }
 
 /** @internal */

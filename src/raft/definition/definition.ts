@@ -17,7 +17,7 @@ import type { InputOf, OutputOf, Parse, StandardSchema } from "../util/schemas.t
 import { isCommandName, NAME_RULE } from "./commands.ts";
 import { fromText, kindOf, toText, type DeepReadonly } from "./values.ts";
 
-/** The third argument of a command. It is the same on every member. */
+/** The third argument of a command. */
 export interface CommandInfo {
   /**
    * The number of the command: unique in this cluster and ascending, with gaps. It can serve as a fencing token or an idempotency key.
@@ -39,20 +39,21 @@ export interface Definition<State extends object, Commands, Previous = never> {
    * The state before the first command, of at most 8 MB as JSON. The cluster stores it once, so another value has no effect later. A new
    * field needs a new `version`.
    *
-   * The state, inputs and results may contain JSON values, `undefined`, `Infinity`, `NaN`, `bigint`, `Map`, `Set`, `Date` and bytes. If a
-   * command puts another value into the state, the members save no snapshot until it is gone. `simulate` and the status name that value.
+   * The state, inputs and results may contain JSON values, `undefined`, `Infinity`, `NaN`, `bigint`, `Map`, `Set`, `Date` and bytes. A
+   * command that stores another value fails with its path, and has no effect.
    */
   readonly initial: State;
   /**
    * The commands, by names of 1 to 128 characters. Each is a function `(state, input, info)` that changes the state and returns the result,
-   * or an object `{ input, run }` with a Standard Schema and such a function. The member that receives a call parses its input, and the log
-   * gets the output. An input that does not fit rejects with `RAFT_INVALID_COMMAND`.
+   * or an object `{ input, run }` with a Standard Schema and such a function. The member that receives a call parses its input, and the
+   * function gets the output. An input that does not fit rejects with `RAFT_INVALID_COMMAND`.
    *
-   * Each member runs the function, and again after a crash. So it must use no clock, randomness, I/O or variable outside of the state. Also
-   * avoid `**`, `Math.pow`, `exp`, `log` and `sin`: runtimes round them differently.
+   * The leader runs the function against a draft of the state, and the log gets its result and its changes. So it may use the clock and
+   * random numbers. It must do no I/O, because it can run again after a failover. Use `copy` instead of `structuredClone` for a part of the
+   * state, and keep no such part after the function has returned.
    *
-   * Throw a `Refusal` to refuse the command. Any other exception is a bug, and fails the call with `RAFT_APPLY_FAILED` once the members
-   * agree on it. In both cases, earlier changes stay.
+   * Throw a `Refusal` to refuse the command. Any other exception is a bug, and rejects the call with `RAFT_APPLY_FAILED`. In both cases,
+   * nothing has changed.
    *
    * A name is a contract: its input and its result keep their types and their meaning in all versions. Its schema may get stricter.
    */
@@ -68,7 +69,7 @@ export interface Definition<State extends object, Commands, Previous = never> {
       ) => NoInfer<unknown extends Commands ? [string, unknown?] : Call<Commands>> | undefined)
     | undefined;
   /**
-   * Raise it by one if you add a field, or add, remove or change a command. One log entry activates it, as soon as all members have it.
+   * Raise it by one if you add a field, add or remove a command, or change what the state means. It becomes active when all members have it.
    * A new cluster begins with it, or with `maxVersion`. Default 1. The model is the versioning of state machines in RabbitMQ's ra.
    */
   readonly version?: number | undefined;
@@ -90,12 +91,6 @@ export interface Definition<State extends object, Commands, Previous = never> {
     | undefined;
   /** Holds back the switch to any higher version, so that you can still roll back. To release it, restart the members without this option. */
   readonly maxVersion?: number | undefined;
-  /**
-   * Gives up commands that fail now, although they may have been acknowledged. The status of a member that answers no clients says how many
-   * they are, and names this value. It stands for exactly these failures, so it has no effect on later ones. The leader first saves a
-   * copy of its log in its data folder. Default: `QUORATE_ACCEPT_FAILURE`.
-   */
-  readonly acceptFailure?: string | undefined;
 }
 
 /** A `Definition` as a user writes it. The extra types give each command its state and input types, and compare it with `previous`. */
@@ -277,7 +272,6 @@ export const definitionRules: Rules<keyof AnyDefinition> = {
   previous: (name, value) => group(definitionRules, REQUIRED)(name, value),
   upgrade: synchronous,
   maxVersion: integer(1),
-  acceptFailure: identifier,
 };
 
 /** Returns a definition and those before it, by version. Throws `RAFT_INVALID_OPTION`. @internal */
@@ -306,7 +300,7 @@ export function versionsOf(definition: AnyDefinition): Map<number, AnyDefinition
   return versionsOf(previous).set(version, definition);
 }
 
-/** Maximum size in bytes of the values in a decision. It must fit into one log entry. @internal */
+/** Maximum size in bytes of `initial`, and of a command of `whileLeading`. @internal */
 export const MAX_VALUE_BYTES = 8_000_000;
 
 /** One version of a definition, ready to run. @internal */
@@ -337,6 +331,11 @@ export function versionOf(definition: AnyDefinition): Version {
   });
   const { version = 1 } = definition;
   return { ...definition, version, initial: initialOf(definition), commands: new Map(commands) };
+}
+
+/** @internal */
+export function outlineOf({ version, initial, commands }: Version): Outline {
+  return { version, fields: fieldsOf(initial), names: [...commands.keys()] };
 }
 
 /** Throws `RAFT_FORMAT_VERSION` if the code has a field or a command that the log lacks, or lacks one of its commands. @internal */

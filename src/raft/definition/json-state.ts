@@ -1,10 +1,10 @@
 /** Turns a definition into a `StateMachine`. */
 
-import type { StateMachine } from "../interfaces/state-machine.ts";
+import { whenDiskIsFull, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Wait } from "../interfaces/waiting.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { checkOptions } from "../util/check-options.ts";
-import { describeThrown, resultLine, type JsonCommand } from "./commands.ts";
+import { MARK, type JsonCommand } from "./commands.ts";
 import { Coordinator } from "./coordinator.ts";
 import { definitionRules, REQUIRED } from "./definition.ts";
 import type {
@@ -17,8 +17,11 @@ import type {
   StatesOf,
 } from "./definition.ts";
 import { isParsed, Machine, writesIn } from "./machine.ts";
-import { copyOf, fromText, kindOf, type DeepReadonly } from "./values.ts";
-import { UnnamedReplay } from "../migrations/unnamed-replay.ts";
+import { hasMark } from "./entries.ts";
+import { CommandRunner } from "./runner.ts";
+import type { DeepReadonly } from "./values.ts";
+import { EarlierFormats } from "../migrations/replicate/earlier-formats.ts";
+import { MixedCluster } from "../migrations/replicate/mixed-cluster.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
 
 /** The state machine of a definition. It accepts the bytes of `jsonCommand` for its own commands, each with its own result. */
@@ -75,28 +78,30 @@ export function jsonState<
   return stateMachineOf(definition as object as AnyDefinition) as never;
 }
 
+/** The state machine of a definition, with its parts. @internal */
+export interface DefinedMachine extends ExtendedMachine<string> {
+  readonly machine: Machine;
+  readonly formats: EarlierFormats;
+  version(): number;
+}
+
 /** Like `jsonState`, for a definition that satisfies `definitionRules`. @internal */
-export function stateMachineOf(
-  definition: AnyDefinition,
-  bounds?: Bounds,
-): ExtendedMachine<string> & { readonly machine: Machine; version(): number } {
+export function stateMachineOf(definition: AnyDefinition, bounds?: Bounds): DefinedMachine {
   const machine = new Machine(definition, bounds);
-  const coordinator = new Coordinator(machine, definition);
-  const replay = new UnnamedReplay(machine, {
-    fromText,
-    copyOf,
-    kindOf,
-    resultLine,
-    describeThrown,
-  });
-  const query = (asked: unknown): unknown => machine.query(asked);
+  const runner = new CommandRunner(machine);
+  const coordinator = new Coordinator(machine, runner, definition);
+  const formats = new EarlierFormats(machine);
+  const cluster = new MixedCluster(formats, coordinator, runner);
+  const query = (asked: unknown): unknown => formats.query(asked);
   return {
     machine,
+    formats,
     name: definition.name,
     formatVersion: coordinator.wanted,
     extension: {
-      supervised: coordinator,
-      announcer: coordinator,
+      supervised: cluster,
+      announcer: cluster,
+      runner: cluster,
       prepareCommand: (payload) => machine.prepare(payload),
       isPrepared: isParsed,
       writesIn,
@@ -106,10 +111,17 @@ export function stateMachineOf(
         outer.query === query ? () => check(machine.answerTo(asked)) : asked,
     },
     version: () => machine.version,
-    apply: (entries) => replay.apply(entries),
+    // Only its run shows whether a command makes the state smaller. The client sends the commands of a refused batch one by one.
+    whenDiskIsFull: (payload) =>
+      formats.isActive
+        ? whenDiskIsFull({}, payload)
+        : hasMark(payload, MARK.batch)
+          ? "refuse"
+          : "accept",
+    apply: (entries) => formats.apply(entries),
     query,
-    records: () => machine.records(),
-    snapshot: () => machine.snapshot(),
-    restore: (chunks) => replay.restore(chunks),
+    records: () => formats.records(),
+    snapshot: () => formats.snapshot(),
+    restore: (chunks) => formats.restore(chunks),
   };
 }

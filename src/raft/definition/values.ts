@@ -280,7 +280,7 @@ class Converter {
   }
 }
 
-/** Returns the real object behind the view of a read, which is much faster to walk. */
+/** Returns the real object behind the view of a read, which is much faster to walk. The handle of a draft is of another kind. */
 function withoutView(value: object): object {
   const source: unknown = Reflect.get(value, STANDS_FOR);
   return isObject(source) && kindOf(source) === kindOf(value) ? source : value;

@@ -8,7 +8,7 @@ import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { StateFiles } from "./state-files.ts";
 import type { AppliedCommand, LeaderTask, LedCluster, StateMachine } from "./state-machine.ts";
-import type { ScratchFile } from "./storage.ts";
+import type { WatermarkFile } from "./storage.ts";
 import type { Wait } from "./waiting.ts";
 
 /** A state machine as the node calls it. Every `StateMachine` is one, because all additions are optional. */
@@ -63,6 +63,9 @@ export interface Extension<Result = unknown> {
    * is `undefined` if no majority of the clocks agrees. Neither function may throw.
    */
   stamper?: ((term: number, origin: number | undefined) => Stamper | undefined) | undefined;
+
+  /** Runs the commands on the leader. A state machine with a runner must also be `supervised`. */
+  readonly runner?: Runner | undefined;
 
   // Applying and restoring
 
@@ -150,10 +153,8 @@ export interface LedMember {
   readonly formatVersion: number | undefined;
   /** Whether it is a voter that responds and has an intact state. */
   readonly canLead: boolean;
-  /** Whether it responds, but its state is wrong, lost or in doubt. */
+  /** Whether it responds, but its state is wrong or lost. */
   readonly isIneligible: boolean;
-  /** Whether it is a follower that has applied the log, except for the entries of about the last election timeout. */
-  readonly keepsUp: boolean;
   readonly answer: (text: string) => void;
 }
 
@@ -172,32 +173,49 @@ export interface LedMembers {
   readonly handOver: (to: readonly LedMember[]) => string | undefined;
 }
 
-/** A state machine that runs a user's code on every member, like that of a definition. The node watches it more closely than others. */
+/** Turns a command into the entries that the log gets in its place. The leader works on one run at a time. */
+export interface Runner {
+  /** Whether the log has the commands themselves, as long as a member may have the previous release. */
+  readonly logsCommands?: boolean | undefined;
+  /** Returns whether a payload is the last entry of a run. Later entries build on it, so `apply` must get it. */
+  hasRun(payload: Uint8Array): boolean;
+  /** Returns whether another run may begin before the earlier ones of this term are applied. */
+  hasRoom(term: Term): boolean;
+  begin(payload: Uint8Array, place: RunPlace): Run;
+}
+
+/** The index and the time of the next entry when a run begins, and the maximum size in bytes of each of its entries. */
+export interface RunPlace extends Omit<AppliedCommand, "payload"> {
+  readonly maxBytes: number;
+}
+
+export interface Run {
+  /** Works for a few milliseconds. Returns the entries once the work is done. The caller of the command gets the result of the last one. */
+  readonly step: () => readonly Uint8Array[] | undefined;
+  /** Returns whether a full disk may take the entries. Call it right after the last step. */
+  readonly shrinks: () => boolean;
+  /** Gets the index of the last entry once that is in the log, or `undefined` if it never will be. */
+  readonly end: (index: LogIndex | undefined) => void;
+}
+
+/** A state machine whose leader makes decisions of its own, like that of a definition. */
 export interface Supervised {
   /** Log index of the last entry that may have changed the state. */
   readonly changedAt: LogIndex;
-  /** Says why the state cannot be saved: it is in `doubt`, or a snapshot would change one of its values. */
-  readonly snapshotObstacle: string | undefined;
+  /** Whether an entry of the previous release waits for its confirmation. The state must not be saved or sent until then. */
+  readonly isUnconfirmed?: boolean | undefined;
+  /** See `MachineLoad.graceMs`. */
+  readonly graceMs: number;
   /** Called once, before all other methods of the state machine. */
   start(host: MachineHost): void;
   onTurn(now: number): void;
-  /** Says why the state may be wrong, after an exception. The node then answers no call from it, and takes no snapshot. */
-  readonly doubt: string | undefined;
-  /** Tells an operator how to resolve the doubt. */
-  readonly wayOut: string;
-  /** Whether the node should replace the wrong state with that of its leader. */
-  readonly wantsRepair: boolean;
   /** Whether the state machine waits for an operator. `Announcer.waitingFor` says why. */
   readonly needsOperator: boolean;
   /** Returns whether the leader of this term must append no commands until its next decision. */
   holdsCommands(term: Term): boolean;
   /** A snapshot should soon replace the log up to this index, because later code may be unable to apply it. */
   readonly snapshotThrough: LogIndex;
-  /** A snapshot should not replace the log up to this index early, because other code may still have to apply it. */
-  readonly unsureThrough: LogIndex;
-  /** Returns whether a due snapshot would block commands for long, and must wait for its turn. If so, asks the leader for that turn. */
-  waitsForTurn(isDue: boolean): boolean;
-  /** Returns a command that the leader appends ahead of all waiting ones. The next call comes after it was applied. */
+  /** Returns a command that the leader runs ahead of all waiting ones. The next call comes after it was applied. */
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined;
   /** Called if the node's option `whileLeading` returns no command. */
   whileLeading: LeaderTask;
@@ -209,26 +227,20 @@ export interface MachineHost {
   readonly load?: MachineLoad;
   readonly clock: Clock;
   readonly logger: Logger;
-  readonly scratch: ScratchFile | undefined;
+  readonly watermark: WatermarkFile | undefined;
   /** The last index of the log and the member's term, at the start. */
   readonly logAtStart: { readonly index: LogIndex; readonly term: Term };
   /** Returns the log index of the snapshot with which a restart would begin. */
   savedIndex(): LogIndex;
   leader(): NodeId | undefined;
-  /** Returns the space in bytes that new data may still take, if the storage measures it. */
-  availableBytes(): number | undefined;
-  /** Saves the last snapshot and the entries after it as a backup. Resolves with its location, or `undefined` if the storage keeps none. */
-  keepLog(): Promise<string | undefined>;
 }
 
-/** Describes slow work on a large state, such as a snapshot. The state machine writes these fields, and the node reads them in each turn. */
+/** Describes slow work of a state machine. The node reads these fields in each turn. */
 export interface MachineLoad {
-  /** Time in milliseconds for which a member with this state may block its event loop. The others wait that much longer for it. */
+  /** Time in milliseconds for which a member may block its event loop. The others wait that much longer for it. */
   graceMs: number;
   /** Whether commands wait for a snapshot or a comparison. */
   isHolding: boolean;
-  /** Number of values in the state, when they were last counted. */
-  values?: number;
   /** Set by the node when it stops. The state machine then abandons the work. */
   isStopped: boolean;
 }

@@ -56,18 +56,10 @@ export interface EntryRange {
   readonly maxBytes: number;
 }
 
-/**
- * A file of ASCII lines that is written without a sync. It survives the end of a process. After a power cut, or in a copy of the storage,
- * it is empty instead of out of date.
- *
- * @internal
- */
-export interface ScratchFile {
-  /** The whole lines that the file had when it was opened. */
-  readonly found: string;
-  append(text: string): void;
-  /** If the process is killed meanwhile, the file has the old lines or `text`. Above 3 kB, `text` may cover only their beginning. */
-  replace(text: string): void;
+/** The file in which 0.4.0 has recorded what it has shown to clients. @internal */
+export interface WatermarkFile {
+  readonly lines: readonly string[];
+  erase(): void;
 }
 
 /**
@@ -158,12 +150,8 @@ export interface Storage {
    */
   checkFiles?(): Promise<string | undefined>;
 
-  /**
-   * Opens the scratch file until `close`. Called at most once, after `open`.
-   *
-   * @internal
-   */
-  openScratch?(): ScratchFile | undefined;
+  /** Returns the watermark, if the storage has one that can be trusted. @internal */
+  watermark?(): WatermarkFile | undefined;
 
   /** Waits for running operations and releases all resources. Calls after the first have no further effect. */
   close(): Promise<void>;

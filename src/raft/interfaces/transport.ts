@@ -176,7 +176,7 @@ export interface ChecksumRequest {
 
 /**
  * Answers a `ChecksumRequest`. `checksum` or `problem` is set once the computation has ended. A report with `number` 0 asks for a new
- * check; with `progress` 1, only for a cheap one.
+ * check.
  */
 export interface ChecksumReport extends Omit<ChecksumRequest, "type" | "index" | "isAwaited"> {
   readonly type: "ChecksumReport";
@@ -196,8 +196,8 @@ export interface VerdictMessage {
   readonly cost?: CheckCost | undefined;
 }
 
-/** Time in milliseconds for which a checksum has blocked commands, and its processor time. Only measured for the state of a definition. */
-export type CheckCost = Readonly<Record<"heldMs" | "workedMs", number>>;
+/** Time in milliseconds for which a checksum has blocked commands, and its processor time. Only 0.4.0 sends it, and nothing reads it. */
+type CheckCost = Readonly<Record<"heldMs" | "workedMs", number>>;
 
 /** The messages with which members compare their states. */
 export type VerificationMessage = ChecksumRequest | ChecksumReport | VerdictMessage;

@@ -3,6 +3,9 @@
 /** Resumes a waiting query. If `answer` is given, the node answers with its result. Otherwise the node calls `query` again. */
 type Wake = (answer: (() => unknown) | undefined) => void;
 
+/** Collects the notified subjects while the leader runs a command of a definition. */
+let recorded: string[] | undefined;
+
 /**
  * The value that a query returns if it has no answer yet. The query then waits until the state machine wakes it or the caller gives up.
  * Meanwhile it does not count against the limit for reads. Most state machines get a `Wait` from a `Notifier`. Each `Wait` belongs to a
@@ -11,6 +14,8 @@ type Wake = (answer: (() => unknown) | undefined) => void;
 export class Wait {
   /** Set if the query waits for its turn, and not for a change. An overload can then refuse it. The node passes the query's sender. @internal */
   lineUp: ((sender: unknown) => void) | undefined;
+  /** The notifier that has made this wait. @internal */
+  notifier: Notifier | undefined;
   readonly #onCancel: () => void;
   #listener: Wake | undefined;
   /** Holds the argument of `wake` if `wake` was called before `listen`. */
@@ -29,10 +34,15 @@ export class Wait {
    * that many queries can share one answer. Only the first call has an effect.
    */
   wake(answer?: () => unknown): void {
-    if (this.#isOver) return;
+    if (this.#isOver || recorded !== undefined) return;
     this.#isOver = true;
     if (this.#listener === undefined) this.#early = { answer };
     else this.#listener(answer);
+  }
+
+  /** @internal */
+  get isOver(): boolean {
+    return this.#isOver;
   }
 
   /**
@@ -84,12 +94,17 @@ export class Notifier {
       waits.delete(wait);
       if (waits.size === 0) this.#waits.delete(subject);
     });
+    wait.notifier = this;
     waits.add(wait);
     return wait;
   }
 
-  /** Wakes the queries that wait for `subject`. The node runs them again after the current `apply`. */
+  /**
+   * Wakes the queries that wait for `subject`. The node runs them again after the current `apply`. In a command of a definition, it wakes them
+   * on every member when that command takes effect.
+   */
   notify(subject: string): void {
+    if (recorded !== undefined) return void recorded.push(subject);
     const waits = this.#waits.size === 0 ? undefined : this.#waits.get(subject);
     if (waits === undefined) return;
     this.#waits.delete(subject);
@@ -99,5 +114,49 @@ export class Notifier {
   /** Returns the number of queries that wait for `subject` on this member. It drops as soon as a caller gives up or disconnects. */
   count(subject: string): number {
     return this.#waits.get(subject)?.size ?? 0;
+  }
+
+  /** @internal */
+  get isEmpty(): boolean {
+    return this.#waits.size === 0;
+  }
+}
+
+/** Runs a command whose changes are not committed yet. It wakes no query, and the subjects that it notifies are added to `subjects`. @internal */
+export function recordNotifications<Result>(subjects: string[], run: () => Result): Result {
+  recorded = subjects;
+  try {
+    return run();
+  } finally {
+    recorded = undefined;
+  }
+}
+
+/** The waiting queries of a state machine whose commands do not run on this member. @internal */
+export class Waits {
+  /** The notifier of each wait, or the wait itself if it has none. */
+  readonly #notifiers = new Set<Notifier>();
+  readonly #others = new Set<Wait>();
+  /** The number of both at which those without a query are removed. */
+  #limit = 64;
+
+  add(wait: Wait): void {
+    if (wait.notifier === undefined) this.#others.add(wait);
+    else this.#notifiers.add(wait.notifier);
+    if (this.#notifiers.size + this.#others.size < this.#limit) return;
+    for (const each of this.#notifiers) if (each.isEmpty) this.#notifiers.delete(each);
+    for (const each of this.#others) if (each.isOver) this.#others.delete(each);
+    this.#limit = 64 + 2 * (this.#notifiers.size + this.#others.size);
+  }
+
+  notify(subject: string): void {
+    for (const notifier of this.#notifiers) notifier.notify(subject);
+  }
+
+  /** Repeats the queries that have named no subject. */
+  onChange(): void {
+    if (this.#others.size === 0) return;
+    for (const wait of this.#others) wait.wake();
+    this.#others.clear();
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Says whether a member may serve clients. It may not after its stop, before it has a cluster, while its state is lost, and while it is
- * suspended: halted by damage, in quarantine, in a lasting doubt, or being repaired. With the option `discover`, it also needs enough voters. Except after its stop, it still
+ * suspended: halted by damage, in quarantine, or being repaired. With the option `discover`, it also needs enough voters. Except after its stop, it still
  * votes and stores entries.
  */
 
@@ -22,7 +22,6 @@ interface AvailabilityHost extends Pick<Host, "state" | "report"> {
   readonly snapshots: Snapshots;
   readonly repairs: Repairs;
   readonly damage: Damage;
-  readonly supervisor: { readonly suspension: string | undefined } | undefined;
 }
 
 export class Availability {
@@ -61,13 +60,8 @@ export class Availability {
 
   /** Explains why this member is suspended, if it is. */
   get suspension(): string | undefined {
-    const { repairs, supervisor, parts, damage } = this.#node;
-    return (
-      damage.halt ??
-      repairs.current?.waitingFor ??
-      supervisor?.suspension ??
-      parts.verifier.quarantine
-    );
+    const { repairs, parts, damage } = this.#node;
+    return damage.halt ?? repairs.current?.waitingFor ?? parts.verifier.quarantine;
   }
 
   /** Whether the state of this member is damaged, or has differed from that of the majority in the last check. */
@@ -124,8 +118,6 @@ export class Availability {
     const { state } = this.#node;
     const { leadership } = state;
     if (leadership === undefined || this.#ownProblem === undefined) return;
-    // A state machine in doubt chooses the next leader itself, because it knows who has applied the command. Another transfer would block that.
-    if (this.#ownProblem === this.#node.supervisor?.suspension) return;
     if (leadership.transfer !== undefined || state.commitIndex < leadership.firstIndex) return;
     const target = transferTargetOf(state, leadership)?.id;
     if (target !== undefined) this.#node.report({ type: "transfer", target });

@@ -8,15 +8,11 @@
 
 import { crc32 } from "node:zlib";
 import { decodeEntries, encodeEntries, EntryHeads } from "../codec/log-entries.ts";
-import { clusterUidOf, type RaftState } from "../core/state.ts";
 import type { Entry, LogIndex } from "../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES, type Storage } from "../interfaces/storage.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
-import { logBytesOf } from "../cluster/first-snapshot.ts";
-import type { Settings } from "./options.ts";
-import { storedChunks } from "./snapshots/stored.ts";
 
 type Batches = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;
 type Content = Pick<CapturedState, "chunks" | "logBytes">;
@@ -78,34 +74,6 @@ export async function withEntries(
   // Closes the source explicitly, because `return` skips the `finally` of a generator that has not started.
   const steps = { next: () => all.next(), return: () => source.close().then(() => all.return()) };
   return { ...captured, index, time, logBytes, chunks: { [Symbol.asyncIterator]: () => steps } };
-}
-
-/** Implements `MachineHost.keepLog`. The backup has all applied entries. Rejects if the disk has no room. @internal */
-export async function keepLog(
-  { storage, stateMachineName, clock }: Settings,
-  state: Readonly<RaftState>,
-): Promise<string | undefined> {
-  if (storage.keepAside === undefined) return undefined;
-  const { snapshot, currentTerm: term, lastApplied } = state;
-  const { id, time, lastIncluded } = snapshot;
-  async function* chunks(): AsyncGenerator<Uint8Array> {
-    if (lastIncluded.index > 0) yield* storedChunks(storage, id);
-  }
-  const moment = { index: lastIncluded.index, term, time, clusterUid: clusterUidOf(state) };
-  const saved = {
-    ...moment,
-    stateMachine: stateMachineName,
-    logBytes: logBytesOf(id),
-    chunks: chunks(),
-  };
-  const whole = await withEntries(saved, () => entriesAfter(storage, saved.index, lastApplied));
-  const bytes = (whole.logBytes ?? 0) + (storage.snapshotBytes?.(id) ?? 0);
-  if (2 * bytes > (storage.diskUsage?.freeBytes ?? Infinity))
-    throw rejection("RAFT_NO_SPACE", "the disk has no room for a copy");
-  return await storage.keepAside({
-    ...whole,
-    createdAt: Math.max(0, Math.floor(clock.wallTime())),
-  });
 }
 
 /**

@@ -5,7 +5,6 @@
 
 import { nameOf } from "../core/bootstrap.ts";
 import { has, membersOf } from "../core/membership.ts";
-import { hasQuorum } from "../core/quorum.ts";
 import { configurationOf } from "../core/state.ts";
 import { transferTargetOf } from "../core/transfer.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
@@ -17,14 +16,13 @@ import { NO_QUERY } from "./reads.ts";
 import { Scope, withUnknownOutcome } from "../util/scope.ts";
 import type { Supervised } from "../interfaces/extension.ts";
 
-/** Election timeouts for which a member that stops waits for its comparison, and for its snapshot to begin. */
-const STOP_TIMEOUTS = { comparison: 4, snapshot: 60 };
+/** Election timeouts for which a member that stops waits for its hand-over, and for its snapshot to begin. */
+const STOP_TIMEOUTS = { handOver: 4, snapshot: 60 };
 
 export class LeadershipTransfer {
   readonly #settings: Settings;
   readonly #driver: AnyDriver;
   readonly #waiters: Waiters;
-  #isComparedSinceStart: (() => boolean) | undefined;
 
   constructor(settings: Settings, driver: AnyDriver, waiters: Waiters) {
     this.#settings = settings;
@@ -103,70 +101,42 @@ export class LeadershipTransfer {
     }
   }
 
-  /**
-   * Prepares the stop of a member with a definition. It saves a snapshot, so that the next version does not apply old commands again. That
-   * would also make a wrong state permanent, so the members compare first. A leader hands over between the two steps: members that stop
-   * together need it for their comparison. `limit` ends all but the hand-over. Never rejects.
-   */
+  /** Prepares the stop of a member with a definition: it hands over, and saves a snapshot. `limit` ends only the latter. Never rejects. */
   async retire(machine: Supervised, limit: Scope): Promise<void> {
-    const { members, raft } = this.#driver;
-    const lacksMajority = () =>
-      !hasQuorum(configurationOf(raft.state), (id) => members.isPresent(id));
-    const isDeserted = () =>
-      membersOf(configurationOf(raft.state)).filter(({ id }) => members.isPresent(id)).length <= 1;
-    const handOver = async (): Promise<void> => {
-      if (this.hasTarget) await this.#attempt(() => this.leave(), isDeserted);
-    };
-    await this.#attempt((signal) => this.#compare(machine, signal), lacksMajority, limit);
+    const { raft } = this.#driver;
     const ledIn = raft.state.leadership && raft.state.currentTerm;
-    await handOver();
+    await this.#handOver();
     const obstacle = await this.#save(machine, limit).catch(() => "its time is up");
     if (obstacle && this.#driver.availability.stopReason === undefined)
       this.#settings.logger.warn(
-        `stops without a snapshot, so the next start applies its last commands again: ${obstacle}`,
+        `stops without a snapshot, so the next start applies its last entries again: ${obstacle}`,
       );
     // Another member that stops may have handed over to this one.
-    if (raft.state.currentTerm !== ledIn) await handOver();
+    if (raft.state.currentTerm !== ledIn) await this.#handOver();
   }
 
-  /** Waits until `work` has ended or failed, is futile, or takes too long. */
-  async #attempt(
-    work: (signal: AbortSignal) => Promise<void>,
-    isFutile: () => boolean,
-    limit?: Scope,
-  ): Promise<void> {
-    const { clock, raft } = this.#settings;
-    const scope = new Scope(clock, limit).endAfter(
-      STOP_TIMEOUTS.comparison * raft.electionTimeoutMs,
-    );
-    const futile = this.#waiters.until(scope.signal, () => isFutile() || undefined);
-    await Promise.race([futile, work(scope.signal)]).catch(() => undefined);
+  /** Hands over the leadership, but gives up when all other members have stopped, too. */
+  async #handOver(): Promise<void> {
+    if (!this.hasTarget) return;
+    const [{ clock, raft }, { members, state }] = [this.#settings, this.#driver];
+    const scope = new Scope(clock).endAfter(STOP_TIMEOUTS.handOver * raft.electionTimeoutMs);
+    const isDeserted = (): boolean =>
+      membersOf(configurationOf(state)).filter(({ id }) => members.isPresent(id)).length <= 1;
+    const deserted = this.#waiters.until(scope.signal, () => isDeserted() || undefined);
+    await Promise.race([deserted, this.leave()]).catch(() => undefined);
     scope.end();
     scope.dispose();
   }
 
-  async #compare(machine: Supervised, signal: AbortSignal): Promise<void> {
-    const { state } = this.#driver.raft;
-    // A follower can get the result of a command before it applies that command.
-    if (machine.doubt === undefined) await this.#isCurrent(signal);
-    const { lastIndex } = state.log;
-    await this.#waiters.until(signal, () => state.lastApplied >= lastIndex || undefined);
-    const isCompared = this.#driver.parts.verifier.comparison();
-    await this.#waiters.until(signal, () => isCompared() || undefined);
-  }
-
   /** Resolves with the reason why no snapshot was saved, or with `""` if the disk has all commands in one. */
   async #save(machine: Supervised, limit: Scope): Promise<string> {
-    const { availability, parts, raft } = this.#driver;
+    const { availability, raft } = this.#driver;
     const { changedAt } = machine;
     if (changedAt <= raft.state.snapshot.lastIncluded.index) return "";
     const giveUpAt =
       raft.state.now + STOP_TIMEOUTS.snapshot * this.#settings.raft.electionTimeoutMs;
     return await this.#waiters.until(limit.signal, () => {
-      const obstacle =
-        machine.snapshotObstacle ??
-        (parts.verifier.isDisputed ? "the members differ" : availability.suspension);
-      if (obstacle !== undefined) return obstacle;
+      if (availability.suspension !== undefined) return availability.suspension;
       const step = this.#driver.snapshots.saveLast(changedAt);
       if (step === "refused") return "the disk has no room";
       if (step === "due" && raft.state.now > giveUpAt) return "its state is busy";
@@ -176,15 +146,6 @@ export class LeadershipTransfer {
 
   /** Implements `RaftNode.ready`. */
   async ready(signal: AbortSignal | undefined): Promise<void> {
-    await this.#catchUp(signal);
-    if (this.#settings.extension.supervised === undefined) return;
-    const { parts, availability } = this.#driver;
-    const isCompared = (this.#isComparedSinceStart ??= parts.verifier.comparison());
-    const agrees = () => isCompared() && !availability.isWrong && availability.error === undefined;
-    await this.#waiters.until(signal, () => agrees() || undefined);
-  }
-
-  async #catchUp(signal: AbortSignal | undefined): Promise<void> {
     const { state } = this.#driver.raft;
     let turn = -1;
     do {

@@ -7,7 +7,7 @@
  */
 
 import type { Proposed, CallRefusal } from "../core/ready.ts";
-import type { Entry, LogIndex, Term } from "../core/types.ts";
+import type { Entry, EntryId, LogIndex, Term } from "../core/types.ts";
 import { RaftError, rejection, type LeaderHint } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { NodeLimits } from "./options.ts";
@@ -19,7 +19,9 @@ const WITHDRAWN = new Uint8Array(0);
 /** Commands in the order of their calls, as parallel lists: this saves one object per command. */
 class Queue<Result> {
   /** Ticket of the first command. */
-  readonly firstTicket: number;
+  firstTicket: number;
+  /** Position of the first command that `shift` has not taken. */
+  #next = 0;
   commands: Uint8Array[] = [];
   handlers: CompletionHandler<Result>[] = [];
   requestIds: number[] = [];
@@ -36,6 +38,31 @@ class Queue<Result> {
     for (let at = from; at < to; at += 1) {
       this.handlers[at]?.failed(this.requestIds[at] ?? 0, error);
     }
+  }
+
+  /** Moves the first command to a queue of its own. There must be one. */
+  shift(): Queue<Result> {
+    while (this.commands[this.#next] === WITHDRAWN) this.#next += 1;
+    const [at, first] = [this.#next, new Queue<Result>(0)];
+    first.commands = this.commands.slice(at, at + 1);
+    first.handlers = this.handlers.slice(at, at + 1);
+    first.requestIds = this.requestIds.slice(at, at + 1);
+    this.withdraw(at);
+    // Dropping each command at once would move all others each time.
+    if (2 * (this.#next += 1) < this.commands.length) return first;
+    for (const list of [this.commands, this.handlers, this.requestIds]) list.splice(0, this.#next);
+    [this.firstTicket, this.#next] = [this.firstTicket + this.#next, 0];
+    return first;
+  }
+
+  /** Returns whether there was a command at this position. */
+  withdraw(at: number): boolean {
+    const command = this.commands[at];
+    if (command === undefined || command === WITHDRAWN) return false;
+    this.commands[at] = WITHDRAWN;
+    this.size -= 1;
+    this.bytes -= command.length;
+    return true;
   }
 
   dropWithdrawn(): void {
@@ -65,6 +92,8 @@ export class Proposals<Result> {
   #queue = new Queue<Result>(0);
   /** Commands that the core has received in this turn. */
   #proposed: Queue<Result> | undefined;
+  /** The command that a `Runner` works on. */
+  #taken: Queue<Result> | undefined;
   /** Batches with waiting commands, one list per leadership, in ascending order. The last list is the current leadership's. */
   #leaderships: Batch<Result>[][] = [[]];
   /** Number of commands in the log without an answer. */
@@ -81,7 +110,7 @@ export class Proposals<Result> {
 
   /** Number of commands without an answer. */
   get size(): number {
-    return this.#queue.size + this.#inLog;
+    return this.#queue.size + Number(this.#taken !== undefined) + this.#inLog;
   }
 
   /** Queues a command for the next turn. Returns its ticket for `withdraw`, or the reason why it was refused. */
@@ -116,14 +145,29 @@ export class Proposals<Result> {
 
   /** Removes a command that no turn has taken yet. Returns whether it was removed. */
   withdraw(ticket: number): boolean {
-    const queue = this.#queue;
-    const at = ticket - queue.firstTicket;
-    const command = queue.commands[at];
-    if (command === undefined || command === WITHDRAWN) return false;
-    queue.commands[at] = WITHDRAWN;
-    queue.size -= 1;
-    queue.bytes -= command.length;
-    return true;
+    return this.#queue.withdraw(ticket - this.#queue.firstTicket);
+  }
+
+  get hasQueued(): boolean {
+    return this.#queue.size > 0;
+  }
+
+  /** Takes the first queued command for a `Runner`. `onAppended` or `failTaken` must follow before the next call. */
+  takeNext(): Uint8Array | undefined {
+    this.#taken = this.#queue.shift();
+    return this.#taken.commands[0];
+  }
+
+  /** Records the entry whose result answers the command of `takeNext`. */
+  onAppended(entry: EntryId): void {
+    if (this.#taken !== undefined) this.#track(this.#taken, entry, 1);
+    this.#taken = undefined;
+  }
+
+  failTaken(error: RaftError): void {
+    const taken = this.#taken;
+    this.#taken = undefined;
+    taken?.fail(error);
   }
 
   /** Takes the queued commands for the core. `onProposed` must follow in the same turn if there are any. */
@@ -139,17 +183,18 @@ export class Proposals<Result> {
     const queue = this.#proposed;
     if (queue === undefined) return;
     this.#proposed = undefined;
-    for (const command of queue.commands.slice(0, accepted))
-      this.accepted += this.#writesIn(command);
+    this.#track(queue, first, accepted);
+    if (refusal !== undefined) queue.fail(refusalError(refusal, leader()), accepted);
+  }
+
+  /** Records that the log has the first `count` commands of a queue, from this entry on. */
+  #track(queue: Queue<Result>, { term, index: nextIndex }: EntryId, count: number): void {
+    for (const command of queue.commands.slice(0, count)) this.accepted += this.#writesIn(command);
     // The log keeps the bytes for as long as it needs them.
     queue.commands = [];
-    if (accepted > 0) {
-      this.#inLog += accepted;
-      const { term, index: nextIndex } = first;
-      this.#leaderships.at(-1)?.push({ term, nextIndex, position: 0, end: accepted, queue });
-    }
-    if (refusal === undefined) return;
-    queue.fail(refusalError(refusal, leader()), accepted);
+    this.#inLog += count;
+    if (count > 0)
+      this.#leaderships.at(-1)?.push({ term, nextIndex, position: 0, end: count, queue });
   }
 
   /** Records that the leadership has ended. Its commands wait until `deadline` for the next leader to commit or replace them. */
@@ -192,6 +237,7 @@ export class Proposals<Result> {
   failAll(rejected: RaftError, unknown: RaftError): void {
     const proposed = this.#proposed;
     this.#proposed = undefined;
+    this.failTaken(rejected);
     this.failQueued(rejected);
     proposed?.fail(unknown);
     this.onLeadershipEnded(Infinity);

@@ -11,7 +11,6 @@ import { isRaftError, messageOf, RaftError, rejection, type RaftErrorCode } from
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { format } from "../util/check-options.ts";
 import type { Applier } from "./applier.ts";
-import { keepLog } from "./backup-log.ts";
 import { bytesOf } from "./snapshots/taker.ts";
 import { inChunks } from "../interfaces/storage.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
@@ -38,15 +37,11 @@ interface RepairHost extends Pick<Host, "state" | "report" | "wantTurn"> {
   onReplacing(): void;
 }
 
-/** Number of election timeouts between two requests for the leader's state, while `Supervised.wantsRepair` is set. */
-const ASK_LEADER_EVERY = 6;
-
 /** Holds the repair of a member from its request to its end. There is at most one at a time. */
 export class Repairs {
   current: Repair | undefined;
   readonly #settings: Settings;
   readonly #node: RepairHost;
-  #askLeaderAt = 0;
 
   constructor(settings: Settings, node: RepairHost) {
     this.#settings = settings;
@@ -75,7 +70,7 @@ export class Repairs {
     return work;
   }
 
-  /** Starts a hand-over or a repair if the state is damaged, or if the state machine asks for a repair. */
+  /** Starts a hand-over or a repair if the state is damaged. */
   onTurn(): void {
     const { state, damage, parts } = this.#node;
     damage.onTurn();
@@ -84,24 +79,14 @@ export class Repairs {
       const ids = membersOf(configurationOf(state)).map(({ id }) => id);
       this.#heal(ids.filter((id) => !verdictFor(id, parts.verifier.last)?.mismatches));
     } else if (step !== undefined) this.#node.report(step);
-    const { supervised } = this.#settings.extension;
-    if (this.current !== undefined || state.leader === undefined) return;
-    if (state.now < this.#askLeaderAt || supervised?.wantsRepair !== true) return;
-    // A member that has differed before waits for an operator, because only its state may have an acknowledged command.
-    if (this.#node.availability.isWrong) return;
-    this.#askLeaderAt = state.now + ASK_LEADER_EVERY * state.options.electionTimeoutMs;
-    this.#settings.logger.error(`its state is wrong, because ${supervised.doubt}`);
-    // Asks only once, because the leader may get into doubt, too. This member must then go on applying the log, to take part in the decision.
-    this.#heal([state.leader], 1);
   }
 
   /** Like `request`, without an operator. It keeps no backup, because no operator would delete it. A failure is only logged. */
-  #heal(ids: readonly NodeId[], requests?: number): void {
+  #heal(ids: readonly NodeId[]): void {
     const from = ids.map(nameOf).filter((name) => name !== this.#settings.name);
     if (from.length === 0) return;
     this.current = new Repair(this.#settings, this.#node, from, undefined);
     this.current.keepsBackup = false;
-    this.current.requests = requests;
     this.current.result.catch(() => undefined);
   }
 }
@@ -111,8 +96,6 @@ class Repair {
   readonly result: Promise<Repaired>;
   hasBegun = false;
   keepsBackup = true;
-  /** Number of unanswered requests after which the repair gives up. `undefined` for the default. */
-  requests: number | undefined;
   #isStopped = false;
   readonly #settings: Settings;
   readonly #node: RepairHost;
@@ -189,14 +172,11 @@ class Repair {
     }
     const received = this.#isStopped
       ? undefined
-      : await snapshots.incoming.lostState.receive(applier.index, this.#sources, this.requests);
-    const hint = this.#settings.extension.supervised
-      ? '. A member sends none while it cannot save its state, which "quorate status" shows'
-      : "";
+      : await snapshots.incoming.lostState.receive(applier.index, this.#sources);
     try {
       if (received === undefined)
         return await this.#fail(
-          rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state${hint}`),
+          rejection("RAFT_TIMEOUT", `${this.#names.join(" and ")} did not send a state`),
           kept,
         );
       if (!snapshots.incoming.hasRoomToRestore)
@@ -226,9 +206,6 @@ class Repair {
     const { storage, stateMachine, stateMachineName, clock } = this.#settings;
     const { applier, snapshots, state } = this.#node;
     if (storage.keepAside === undefined || !this.keepsBackup) return undefined;
-    // Such a state cannot be saved, so the backup gets the last snapshot and the log.
-    if (this.#settings.extension.supervised?.snapshotObstacle !== undefined)
-      return await keepLog(this.#settings, state);
     // Limits the backup to the free room, because a full disk would make the cluster refuse new data.
     let room = storage.diskUsage?.availableBytes ?? Infinity;
     const isStopped = (): boolean => this.#isStopped;

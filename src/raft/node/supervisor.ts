@@ -1,16 +1,18 @@
-/** Appends the decisions of a `Supervised` state machine ahead of the waiting commands, and hides its state while that is in doubt. */
+/**
+ * Appends the entries of a `Supervised` state machine on the leader: its decisions, and what its `Runner` makes of the queued commands. It
+ * works on one run at a time, and the other commands wait in their order until there is room.
+ */
 
 import { clusterTimeNow } from "../core/cluster-time.ts";
-import { has } from "../core/membership.ts";
 import type { Raft } from "../core/raft.ts";
-import { configurationOf } from "../core/state.ts";
-import type { Entry } from "../core/types.ts";
-import type { Supervised } from "../interfaces/extension.ts";
+import type { Leadership } from "../core/state.ts";
+import type { Term } from "../core/types.ts";
+import type { RaftError } from "../errors.ts";
+import type { Run, Runner, Supervised } from "../interfaces/extension.ts";
 import type { Members } from "../cluster/peer-addresses.ts";
-import { keepLog } from "./backup-log.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Settings } from "./options.ts";
-import type { Proposals } from "./proposals.ts";
+import { refusalError, type Proposals } from "./proposals.ts";
 import type { Parts } from "../cluster/parts.ts";
 
 interface SupervisedNode<Result> {
@@ -19,60 +21,59 @@ interface SupervisedNode<Result> {
   readonly parts: Parts;
   readonly proposals: Proposals<Result>;
   readonly snapshots: Snapshots;
-  track(task: Promise<unknown>): void;
+  readonly availability: { readonly error: RaftError | undefined };
+  wantTurn(): void;
 }
 
+/** A run whose last entry is not in the log yet. */
+interface OpenRun {
+  readonly run: Run;
+  readonly term: Term;
+  /** The size in bytes of its command, or `undefined` for a decision. */
+  readonly commandBytes: number | undefined;
+  /** The entries that are left. `undefined` while its commands run. */
+  entries: Uint8Array[] | undefined;
+}
+
+/** Time in milliseconds after which the commands pause until the next turn, so that their entries and the heartbeats leave. */
+const TURN_MS = 8;
+
+/** Room in bytes for what an entry has besides its piece of a run. */
+const HEAD_BYTES = 64;
+
 export class Supervisor<Result> {
-  /** Explains why this member answers no clients, once a doubt has lasted for an election timeout. Until then, their calls wait. */
-  suspension: string | undefined;
+  /** Whether commands or a decision wait for an entry to be applied. */
+  isWaiting = false;
   readonly #settings: Settings;
   readonly #machine: Supervised;
+  readonly #runner: Runner;
   readonly #node: SupervisedNode<Result>;
-  #doubt: string | undefined;
-  #doubtSince = 0;
-  /** The applied entries whose callers wait for the end of the doubt. The leader appends no commands meanwhile. */
-  #withheld: [readonly Entry[], readonly Result[]][] = [];
+  #open: OpenRun | undefined;
   /** The last decision that this member has appended. */
   #decided = { term: 0, index: 0 };
   #decideAt = 0;
-  #hasHeld = false;
 
   constructor(settings: Settings, machine: Supervised, node: SupervisedNode<Result>) {
+    const { load, clock, logger, storage, extension } = settings;
+    const { state } = node.raft;
     this.#settings = settings;
     this.#machine = machine;
+    this.#runner = extension.runner as Runner;
     this.#node = node;
-    const { load, clock, logger, storage } = settings;
-    const { state } = node.raft;
     machine.start({
       id: settings.raft.id,
       load,
       clock,
       logger,
-      scratch: storage.openScratch?.(),
+      watermark: storage.watermark?.(),
       logAtStart: { index: state.log.lastIndex, term: state.currentTerm },
       savedIndex: () => node.snapshots.stored.savedIndex,
       leader: () => state.leader,
-      availableBytes: () => storage.diskUsage?.availableBytes,
-      keepLog: () => {
-        const kept = keepLog(settings, state);
-        node.track(kept.catch(() => undefined));
-        return kept;
-      },
     });
   }
 
-  get isInDoubt(): boolean {
-    return this.#machine.doubt !== undefined;
-  }
-
   get needsOperator(): boolean {
-    return this.suspension !== undefined || this.#machine.needsOperator;
-  }
-
-  get #isDeciding(): boolean {
-    const { leadership, currentTerm, lastApplied } = this.#node.raft.state;
-    const { term, index } = this.#decided;
-    return leadership !== undefined && term === currentTerm && index > lastApplied;
+    return this.#machine.needsOperator;
   }
 
   /** Makes the next decision due, because another member has sent news. */
@@ -80,58 +81,106 @@ export class Supervisor<Result> {
     this.#decideAt = -Infinity;
   }
 
-  /** Appends a decision if one is due. Returns whether the queued commands must wait for a later turn. */
-  lead(now: number, mayDecide: boolean): boolean {
-    const { raft, members, parts } = this.#node;
-    const { leadership, lastApplied, currentTerm: term } = raft.state;
-    if (leadership === undefined) return (this.#hasHeld = false);
-    // A leader that is being removed takes no commands, because it could not stay to confirm that one of them has thrown.
-    const isLeaving = !has(configurationOf(raft.state).voters, this.#settings.raft.id);
-    this.#hasHeld = this.#machine.holdsCommands(term) || this.#isDeciding || isLeaving;
-    const isDue = this.#hasHeld || now >= this.#decideAt;
-    if (!mayDecide || !isDue || this.#isDeciding || lastApplied < leadership.firstIndex)
-      return this.#hasHeld;
-    this.#decideAt = now + raft.state.options.heartbeatIntervalMs;
-    const time = clusterTimeNow(raft.state, leadership);
-    const cluster = { term, time, formatVersion: members.formatVersionOfAll(raft.state) };
-    const led = parts.announcements.membersOf(leadership);
-    const decision = led && this.#machine.decide(cluster, led);
-    if (decision === undefined) return this.#hasHeld;
-    const command = this.#settings.extension.encodeCommand?.(decision, true) ?? decision;
-    raft.step(now, { type: "propose", commands: [command] });
-    this.#decided = { term, index: raft.state.log.lastIndex };
-    return (this.#hasHeld = true);
+  /** Must be called before the core gets the inputs of a turn, so that it knows how long a leader may be silent. */
+  onTurn(now: number): void {
+    this.#machine.onTurn(now);
+    this.#settings.load.graceMs = this.#machine.graceMs;
   }
 
-  /** Answers the callers of these entries, now or after the doubt. Returns whether a turn must follow. */
-  onApplied(entries: readonly Entry[], results: readonly Result[]): boolean {
-    const { proposals } = this.#node;
-    this.#withheld.push([entries, results]);
-    this.onTurn();
-    if (!this.isInDoubt || proposals.size === 0)
-      for (const applied of this.#withheld.splice(0)) proposals.onApplied(...applied);
-    return this.#hasHeld || this.isInDoubt;
+  /** Appends what is due. Returns whether this member leads, and so has taken care of the queued commands. */
+  lead(now: number, mayRun: boolean): boolean {
+    const { raft, proposals, availability } = this.#node;
+    const { leadership, currentTerm, lastApplied } = raft.state;
+    const refusal = leadership?.transfer && refusalError("transferring", undefined);
+    if (this.#open && (!leadership || refusal || !mayRun || this.#open.term !== currentTerm))
+      this.#abandon(this.#open, refusal ?? refusalError("not leader", undefined));
+    this.isWaiting = false;
+    if (leadership === undefined) return false;
+    const error = refusal ?? availability.error;
+    if (error !== undefined) proposals.failQueued(error);
+    // The commands must see all that earlier leaders have committed.
+    if (!mayRun || lastApplied < leadership.firstIndex) this.isWaiting = true;
+    else if (refusal === undefined) this.#work(now, leadership);
+    return true;
   }
 
-  onReplacing(): void {
-    this.#withheld = [];
+  #work(now: number, leadership: Leadership): void {
+    const { clock, raft } = this.#settings;
+    const endsAt = clock.now() + TURN_MS;
+    for (;;) {
+      this.isWaiting = leadership.uncommittedBytes >= raft.maxUncommittedBytes;
+      const open = this.isWaiting ? undefined : (this.#open ??= this.#begin(now, leadership));
+      if (open === undefined) return;
+      if (open.entries === undefined) this.#step(open);
+      if (open.entries !== undefined) this.#append(open, open.entries, now);
+      if (clock.now() >= endsAt) return this.#node.wantTurn();
+    }
   }
 
-  onTurn(): void {
-    const { now, options } = this.#node.raft.state;
-    const machine = this.#machine;
-    machine.onTurn(now);
-    const { doubt } = machine;
-    if (doubt !== this.#doubt) [this.#doubt, this.#doubtSince] = [doubt, now];
-    const hasLasted =
-      this.suspension !== undefined || now > this.#doubtSince + options.electionTimeoutMs;
-    const { name, logger } = this.#settings;
-    const before = this.suspension;
-    const isSuspended = doubt !== undefined && hasLasted;
-    const reason = isSuspended && [doubt, machine.wayOut].filter(Boolean).join(". ");
-    this.suspension = reason ? `${name} answers no clients, because ${reason}` : undefined;
-    if (this.suspension === before) return;
-    if (this.suspension === undefined) logger.info(`${name} answers clients again`);
-    else logger.error(this.suspension);
+  /** Begins the run of a decision if one is due, or else that of the next command. */
+  #begin(now: number, leadership: Leadership): OpenRun | undefined {
+    const { raft, members, parts, proposals } = this.#node;
+    const { currentTerm: term, lastApplied, log, options } = raft.state;
+    const { extension, bounds, limits } = this.#settings;
+    this.isWaiting = this.#decided.term === term && this.#decided.index > lastApplied;
+    if (this.isWaiting) return undefined;
+    let payload: Uint8Array | undefined;
+    if (now >= this.#decideAt || this.#machine.holdsCommands(term)) {
+      this.#decideAt = now + options.heartbeatIntervalMs;
+      const time = clusterTimeNow(raft.state, leadership);
+      const cluster = { term, time, formatVersion: members.formatVersionOfAll(raft.state) };
+      const led = parts.announcements.membersOf(leadership);
+      const decision = led && this.#machine.decide(cluster, led);
+      payload = decision && (extension.encodeCommand?.(decision, true) ?? decision);
+    }
+    const isDecision = payload !== undefined;
+    if (!isDecision && proposals.hasQueued) {
+      this.isWaiting = this.#machine.holdsCommands(term) || !this.#runner.hasRoom(term);
+      if (!this.isWaiting) payload = proposals.takeNext();
+    }
+    if (payload === undefined) return undefined;
+    const maxBytes = Math.max(
+      HEAD_BYTES,
+      Math.min(bounds.partBytes, limits.maxCommandBytes - HEAD_BYTES),
+    );
+    const place = {
+      index: log.lastIndex + 1,
+      term,
+      time: clusterTimeNow(raft.state, leadership),
+      maxBytes,
+    };
+    const commandBytes = isDecision ? undefined : payload.length;
+    return { run: this.#runner.begin(payload, place), term, commandBytes, entries: undefined };
+  }
+
+  #step(open: OpenRun): void {
+    const { run, commandBytes } = open;
+    const entries = run.step();
+    if (entries === undefined) return;
+    const bytes = entries.reduce((sum, { length }) => sum + length, 0);
+    const refusal =
+      commandBytes === undefined
+        ? undefined
+        : this.#node.parts.space.refusalOfRun(bytes, commandBytes, run);
+    if (refusal !== undefined || entries.length === 0) this.#abandon(open, refusal);
+    else open.entries = entries.toReversed();
+  }
+
+  #append({ run, term, commandBytes }: OpenRun, entries: Uint8Array[], now: number): void {
+    const { raft, proposals } = this.#node;
+    raft.step(now, { type: "propose", commands: entries.splice(-1) });
+    if (entries.length > 0) return;
+    const index = raft.state.log.lastIndex;
+    this.#open = undefined;
+    run.end(index);
+    if (commandBytes === undefined) this.#decided = { term, index };
+    else proposals.onAppended({ term, index });
+  }
+
+  /** Drops a run, which then has no effect. Its command fails with `error`. */
+  #abandon({ run, commandBytes }: OpenRun, error: RaftError | undefined): void {
+    this.#open = undefined;
+    run.end(undefined);
+    if (commandBytes !== undefined && error !== undefined) this.#node.proposals.failTaken(error);
   }
 }

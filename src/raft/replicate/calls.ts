@@ -5,6 +5,9 @@ import {
   callRules,
   checkOptions,
   integer,
+  isObject,
+  optional,
+  trueOrFalse,
   readRules,
   throwIfInvalid,
 } from "../util/check-options.ts";
@@ -16,6 +19,7 @@ import type { LogIndex } from "../core/types.ts";
 import { codeOf, isRaftError, rejection, type RaftError } from "../errors.ts";
 import { errorLine, MARK, resultFrom } from "../definition/commands.ts";
 import type { Machine } from "../definition/machine.ts";
+import { withBareState } from "../definition/draft/views.ts";
 import { copyOf, fromText, toText } from "../definition/values.ts";
 import { NodeCall } from "../node/call.ts";
 import type { RaftNode } from "../node/node.ts";
@@ -24,20 +28,15 @@ import { decodeResult } from "../protocol/encoded-result.ts";
 import { orReject } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";
+import type { StateReadOptions } from "./options.ts";
 
 type Select = (state: unknown, info: unknown) => unknown;
-
-const LOCAL = { consistency: "local" } as const;
 
 /** Time in milliseconds between two attempts of a read while there is no leader. */
 const RETRY_MS = 20;
 
 /** Time in milliseconds for which a large result is kept for its caller. */
 const KEEP_MS = 60_000;
-
-/** The prefix of a failed command's result, and the maximum time in milliseconds for which its call waits for a snapshot. */
-const FAILED = `${MARK.error}["RAFT_APPLY_FAILED"`;
-const SAVE_MS = 1000;
 
 /** A watch runs `select` at most once in `minMs`. Each run delays all watches by `rest` times its duration, to which `ownMs` of overhead is added. */
 const WATCH = { minMs: 10, rest: 4, ownMs: 0.05, maxRestMs: 5000 };
@@ -145,7 +144,7 @@ export class DefinitionCalls {
   readonly #member: MemberCalls;
   readonly #machine: Machine;
   readonly #batched: WriteConditions;
-  /** The results for which their batch had no room, by their keys. This member has computed them, too. */
+  /** The results for which their batch had no room, by their keys. The log of this member has them, too. */
   readonly #kept = new Map<string, { readonly line: string; readonly at: number }>();
   #wasReady = false;
   #watchesRestUntil = -Infinity;
@@ -173,8 +172,14 @@ export class DefinitionCalls {
       return this.#whenReady(options, (rest) => this.propose(name, copy, rest));
     });
 
-  readonly read = (select: unknown, options?: ReadOptions): Promise<unknown> => {
+  readonly read = (select: unknown, options?: StateReadOptions): Promise<unknown> => {
     const { read } = this.#member;
+    if (isObject(options) && "unsafeBareState" in options)
+      return orReject(() => {
+        const { unsafeBareState, ...rest } = options as StateReadOptions;
+        throwIfInvalid(optional(trueOrFalse)("unsafeBareState", unsafeBareState));
+        return this.read(unsafeBareState === true ? withBareState(select) : select, rest);
+      });
     if (this.#knowsVersion || options?.consistency === "local") return read(select, options);
     return this.#whenReady(options, (rest) => read(select, rest));
   };
@@ -236,7 +241,6 @@ export class DefinitionCalls {
 
   /** Never throws, because the client would take that for an invalid answer. */
   #resultOf(line: string, call: CallLimits): unknown {
-    if (line.startsWith(FAILED)) return this.#failure(line, this.#restOf(call));
     if (line.startsWith(MARK.kept))
       return this.#keptLine(line, this.#restOf(call)).then((own) => this.#resultOf(own, call));
     try {
@@ -244,21 +248,6 @@ export class DefinitionCalls {
     } catch (refusal) {
       return Promise.reject(refusal);
     }
-  }
-
-  /** Rejects once a snapshot includes the failed command. The error often ends the process, and corrected code must not replay that command. */
-  async #failure(line: string, { signal, timeoutMs = SAVE_MS }: CallOptions): Promise<unknown> {
-    const { node, acknowledged, read } = this.#member;
-    const saved = async ({ signal: limit }: Scope): Promise<void> => {
-      const asked = read(() => this.#machine.snapshotThrough, { signal: limit, ...LOCAL });
-      // The call must also wait if there is no room for this read.
-      const due = await asked.catch(() => acknowledged);
-      await node.waitForSnapshot(Math.min(acknowledged, due as LogIndex), limit);
-    };
-    await this.#member
-      .retried({ signal, timeoutMs: Math.min(timeoutMs, SAVE_MS) }, saved)
-      .catch(() => undefined);
-    return resultFrom(line);
   }
 
   /** Uses no read, because too many other reads would then cost the caller its result. */
@@ -269,7 +258,7 @@ export class DefinitionCalls {
       .catch(() => undefined);
     const { line } = this.#kept.get(key) ?? {};
     this.#kept.delete(key);
-    const text = "the command has run, but this member has not computed the leader's large result";
+    const text = "the command has run, but this member has not got its large result";
     return line ?? errorLine("RAFT_APPLY_FAILED", "unknown", text);
   }
 

@@ -1,34 +1,66 @@
-/** Checks a log of an earlier format before the start changes it. After a refusal, the former build can still open the folder. */
+/**
+ * Tries the commands in a log of an earlier format before the start changes any file. After a refusal, the former build finds the folder as
+ * it has left it.
+ */
 
 import { existsSync } from "node:fs";
 import { join } from "node:path";
+import { logBytesOf } from "../cluster/first-snapshot.ts";
 import { decodeSessionCommand } from "../codec/sessions.ts";
-import { storageFailure } from "../errors.ts";
-import { assertRunnable, type Versions } from "../migrations/unnamed-formats.ts";
-import { PREVIEW } from "../migrations/versions.ts";
+import type { Entry } from "../core/types.ts";
+import type { AnyDefinition } from "../definition/definition.ts";
+import { stateMachineOf } from "../definition/json-state.ts";
+import { isRaftError } from "../errors.ts";
+import { systemClock } from "../interfaces/clock.ts";
+import { needsFormerBuild } from "../migrations/replicate/command-replay.ts";
+import { watermarkIn } from "../migrations/watermark-file.ts";
+import { restoreBackup } from "../node/backup-log.ts";
+import { withClients } from "../server/with-clients.ts";
 import { readOnlyFolder } from "../storage/log/file-folder.ts";
 import { LogInspection } from "../storage/log/inspection.ts";
-import { verifyLogVersion } from "../storage/log/segments.ts";
+import { silentLogger } from "../util/logging.ts";
 
-/** Rejects with `RAFT_FORMAT_VERSION` if the definition cannot run the commands after the snapshot. The caller must have locked the folder. */
-export async function checkEarlierLog(
-  path: string,
-  name: string,
-  versions: Versions,
-): Promise<void> {
+/** Rejects with `RAFT_FORMAT_VERSION` if the commands after the snapshot cannot be applied as they were. The caller must have locked the folder. */
+export async function checkEarlierLog(path: string, definition: AnyDefinition): Promise<void> {
   if (!existsSync(join(path, "log"))) return;
-  const folder = readOnlyFolder(path);
   try {
-    if ((await verifyLogVersion(folder, await folder.list())) !== PREVIEW.log) return;
-    const log = new LogInspection(folder);
+    const log = new LogInspection(readOnlyFolder(path));
     await log.read();
-    if (log.header.stateMachine !== name) return;
-    const from = log.state.snapshot.meta.lastIncluded.index + 1;
-    for (const entry of await log.entries(from, Infinity)) {
-      const command = entry.kind === "command" ? decodeSessionCommand(entry.payload) : undefined;
-      if (command && "payload" in command) assertRunnable(command.payload, versions);
-    }
+    if (log.header.stateMachine === definition.name && log.damage.length === 0)
+      await replay(log, path, definition);
   } catch (error) {
-    throw storageFailure(error, `cannot read the log in ${path}`);
+    // The start reports damage and other problems of the folder with their own advice.
+    if (isRaftError(error, "RAFT_FORMAT_VERSION")) throw error;
   }
+}
+
+async function replay(log: LogInspection, path: string, definition: AnyDefinition): Promise<void> {
+  const { snapshot, lastIndex } = log.state;
+  const [saved, logBytes] = [snapshot.meta.lastIncluded.index, logBytesOf(snapshot.meta.id)];
+  const entries = await log.entries(saved + 1, Infinity);
+  if (!logBytes && !entries.some(isCommand)) return;
+  const defined = stateMachineOf(definition);
+  const [{ formats }, { stateMachine }] = [defined, withClients(defined)];
+  const lines = watermarkIn(join(path, "log"))?.lines;
+  defined.extension?.supervised?.start({
+    id: "",
+    clock: systemClock,
+    logger: silentLogger,
+    watermark: lines && { lines, erase: () => undefined },
+    logAtStart: { index: lastIndex, term: Infinity },
+    savedIndex: () => saved,
+    leader: () => undefined,
+  });
+  if (saved > 0) await restoreBackup(stateMachine, { chunks: log.chunks(), logBytes });
+  await stateMachine.apply(entries.filter((entry) => entry.kind === "command"));
+  const { failure } = formats.replay;
+  if (failure === undefined) return formats.isActive ? await formats.checkState() : undefined;
+  if (failure.wasShown !== false)
+    throw needsFormerBuild(`${failure.problem}, which may have been acknowledged`);
+}
+
+/** Whether an entry has a command, and not only a session or a decision. */
+function isCommand(entry: Entry): boolean {
+  const command = entry.kind === "command" ? decodeSessionCommand(entry.payload) : undefined;
+  return command !== undefined && "payload" in command && command.payload[0] !== 0x3d;
 }

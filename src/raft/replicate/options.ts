@@ -7,7 +7,7 @@ import { systemClock } from "../interfaces/clock.ts";
 import { Scope } from "../util/scope.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { DEFAULT_ATTEMPT_TIMEOUT_MS } from "../client/options.ts";
-import type { CallOptions, RaftClientOptions } from "../client/options.ts";
+import type { ReadOptions, CallOptions, RaftClientOptions } from "../client/options.ts";
 import {
   anything,
   checkOptions,
@@ -117,6 +117,15 @@ export interface ServiceSettings {
 interface Peer {
   readonly id: string;
   readonly address: string;
+}
+
+/** Options for a read of a definition's state. */
+export interface StateReadOptions extends ReadOptions {
+  /**
+   * Passes the real state to `select`, which makes a large scan many times faster. Nothing then stops a write, which would make this member
+   * differ from the others, and a cache by an object of the state goes stale. `simulate` finds such a write. Default `false`.
+   */
+  readonly unsafeBareState?: boolean | undefined;
 }
 
 export const DEFAULT_FOLDER = "quorate-data";

@@ -59,12 +59,10 @@ export async function startReplica(options: Options) {
     unlock?.();
   };
   try {
-    if (defined && data !== undefined) {
-      guardVersion(data, defined.machine);
-      await checkEarlierLog(data, name, defined.machine.versions);
-    }
+    if (defined && data !== undefined && !guardVersion(data, defined))
+      await checkEarlierLog(data, options as AnyDefinition);
     const isIdle = ([first]: Uint8Array): boolean =>
-      defined !== undefined && first === MARK.decision.charCodeAt(0);
+      defined !== undefined && first === MARK.start.charCodeAt(0);
     const prepared = await (data === undefined
       ? withOwnAddress(settings, data)
       : prepareFolder(settings, { name, isIdle }, logger));

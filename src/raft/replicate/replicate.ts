@@ -15,7 +15,7 @@ import type {
 import type { DeepReadonly } from "../definition/values.ts";
 import type { NodeOptions, RaftNode } from "../node/node.ts";
 import type { HealthHandler } from "../util/http-responses.ts";
-import type { ReplicateOptions } from "./options.ts";
+import type { ReplicateOptions, StateReadOptions } from "./options.ts";
 
 /** A running member. Its calls work whether it leads or not, and wait for a leader for up to `timeoutMs`. */
 export interface Replica<Command, Result> extends AsyncDisposable {
@@ -40,7 +40,7 @@ export interface Replica<Command, Result> extends AsyncDisposable {
   close(this: void, options?: Pick<CallOptions, "timeoutMs">): Promise<void>;
 }
 
-/** Picks a value from the state. It must be synchronous, and must not change the state. */
+/** Picks a value from the state. It must be synchronous. */
 type Select<State, Answer> = (
   state: DeepReadonly<State>,
   info: Pick<CommandInfo, "version">,
@@ -55,7 +55,8 @@ export interface Replicated<Given> extends Omit<Replica<never, never>, "propose"
    * Replicates the command with this name, and resolves with a copy of its result. The command takes effect at most once, also if it has to
    * be sent again. Rejects like `RaftClient.propose`, and with:
    *
-   * - the `Refusal` of the command, or `RAFT_APPLY_FAILED` after any other exception;
+   * - the `Refusal` of the command, or `RAFT_APPLY_FAILED` after any other exception or for a value that cannot be stored. It then has no effect;
+   * - `RAFT_TOO_LARGE` if its result has more than 8 MiB. It then has no effect;
    * - `RAFT_INVALID_COMMAND` if the input cannot be stored or does not fit its schema;
    * - `RAFT_VERSION_MISMATCH` if the active version has no such command. It then has no effect.
    */
@@ -69,13 +70,13 @@ export interface Replicated<Given> extends Omit<Replica<never, never>, "propose"
    * least the acknowledged commands of this process. Rejects with `RAFT_QUERY_FAILED` if `select` throws, with `RAFT_TIMEOUT`,
    * `RAFT_ABORTED`, `RAFT_OVERLOADED` or `RAFT_STOPPED`, and with the error that stops the member during the read.
    *
-   * `select` gets the real state, and must not change it. Only the types and `simulate` check that. The root is a new object after each change,
-   * unless `initial` has no fields. Inner objects change in place.
+   * `select` gets a view of the state, which throws at a write. Each object of the view is new after a change of the state, so `select` can
+   * remember its result by any of them.
    */
   read<Answer = StatesOf<Given>>(
     this: void,
     select?: Select<StatesOf<Given>, Answer>,
-    options?: ReadOptions,
+    options?: StateReadOptions,
   ): Promise<Answer>;
   /**
    * Yields what `read` would return, and then each different value, as this member applies commands. A slow consumer skips values, but gets

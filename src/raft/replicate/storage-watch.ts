@@ -32,7 +32,7 @@ export class StorageWatch {
     const get = (_: Storage, name: keyof Storage): unknown => {
       const value: unknown = Reflect.get(storage, name);
       if (typeof value !== "function") return value;
-      if (name === "snapshotBytes" || name === "openScratch") return value.bind(storage);
+      if (name === "snapshotBytes" || name === "watermark") return value.bind(storage);
       return (...values: unknown[]) => watch(name, () => value.apply(storage, values));
     };
     // The node refuses any other value.

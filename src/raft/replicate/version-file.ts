@@ -6,14 +6,17 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import type { Outline } from "../definition/definition.ts";
-import type { Machine } from "../definition/machine.ts";
+import type { DefinedMachine } from "../definition/json-state.ts";
 import { PRIVATE_FILE } from "../util/folders.ts";
 
-/** Compares the state machine with the file, and then keeps the file up to date. Throws `RAFT_FORMAT_VERSION`. */
-export function guardVersion(folder: string, machine: Machine): void {
+/**
+ * Compares the state machine with the file, and then keeps the file up to date. Returns whether the log is known to have patches. Throws
+ * `RAFT_FORMAT_VERSION`.
+ */
+export function guardVersion(folder: string, { machine, formats }: DefinedMachine): boolean {
   const path = join(folder, "log", "version");
   const { name } = machine.definition;
-  let stored: (Outline & { readonly name: string }) | undefined;
+  let stored: (Outline & { readonly name: string; readonly hasPatches?: boolean }) | undefined;
   try {
     stored = JSON.parse(readFileSync(path, "utf8")) as typeof stored;
   } catch {
@@ -23,13 +26,14 @@ export function guardVersion(folder: string, machine: Machine): void {
   if (stored?.name === name && stored.version >= Math.min(...machine.versions.keys()))
     machine.assertFits(stored);
   machine.onVersion = ({ version, fields, names, ...header }) => {
-    // The version can also go down: a repair takes back an upgrade that has succeeded only here.
     // While the commands of the preview are replayed, the names come from the code, which may be wrong.
     if (version === 0 || "unnamed" in header) return;
     try {
-      writeFileSync(path, JSON.stringify({ name, version, fields, names }), { mode: PRIVATE_FILE });
+      const content = { name, version, fields, names, hasPatches: !formats.isActive };
+      writeFileSync(path, JSON.stringify(content), { mode: PRIVATE_FILE });
     } catch {
       // The disk is full, for example.
     }
   };
+  return stored?.hasPatches === true;
 }

@@ -29,7 +29,7 @@ export interface FileStorageOptions {
    * Whether writes of up to 1 KiB, such as single commands, are synchronous and block the event loop. This is faster than using another
    * thread, as long as most of these writes take at most half a millisecond. On a slower disk, they block the event loop for less than 1 %
    * of the time. If the disk hangs, one write blocks the event loop until the disk responds. Use `false` if a disk must never block the
-   * process. The option only has an effect on Linux, and not on the watermark of a definition, which only goes to the page cache. Default `true`.
+   * process. The option only has an effect on Linux. Default `true`.
    */
   readonly inlineWrites?: boolean | undefined;
   /**

@@ -13,7 +13,6 @@ export class MemoryDisk {
   readonly #files = new Map<string, Buffer>();
   /** The folder that is open. */
   #owner: LogFolder | undefined;
-  #scratch = "";
 
   /** Simulates a crash. The storage that had the disk open can no longer use it, and its writes in progress are lost. */
   crash(): void {
@@ -66,15 +65,6 @@ export class MemoryDisk {
         }),
       remove: (name) => soon(() => void files.delete(name)),
       sync: () => soon(() => undefined),
-      openScratch: () => ({
-        found: this.#scratch,
-        append: (text) => {
-          if (this.#owner === folder) this.#scratch += text;
-        },
-        replace: (text) => {
-          if (this.#owner === folder) this.#scratch = text;
-        },
-      }),
       close: async () => {
         if (this.#owner === folder) this.#owner = undefined;
       },

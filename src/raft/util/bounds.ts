@@ -61,13 +61,10 @@ export const BOUNDS = {
   keptBatchBytes: 4 * 2 ** 20,
   /** After a snapshot of more bytes than this, the next one waits until the log is several times as large. */
   smallSnapshotBytes: 2 ** 20,
-  /** Members take turns with a snapshot that is expected to hold commands for more milliseconds than this. */
-  longHoldMs: 1000,
-  /** Minimum time in milliseconds between two hand-overs for such a snapshot, in the whole cluster. */
-  handOverRestMs: 600_000,
-  /** A snapshot waits for its turn at most for this time in milliseconds, and until the log has grown by this many bytes. */
-  turnWaitMs: 900_000,
-  turnWaitBytes: 256 * 2 ** 20,
+  /** Maximum size in bytes of the parts in which the leader of a definition logs a large patch. */
+  partBytes: 2 ** 20,
+  /** Size in bytes of the patches and results in flight from which that leader lets further commands wait. */
+  patchBytesInFlight: 4 * 2 ** 20,
   /** A durable state is flushed when the changes since the last flush, which are all in memory, have about this size in bytes. */
   flushBytes: 4 * 2 ** 20,
   /**

@@ -6,7 +6,7 @@ import { format } from "./check-options.ts";
 /**
  * Refuses a command. Throw it in the command, and the call rejects with a copy, which `isRefusal` recognizes.
  *
- * With `replicate`, throw it before any change, because earlier changes stay. Only the store undoes the earlier changes of a command.
+ * The command then has no effect, whatever it has changed before.
  *
  * ```ts
  * if (owners.has(seat)) throw new Refusal("SEAT_TAKEN", { owner: owners.get(seat) });

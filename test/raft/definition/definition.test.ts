@@ -4,39 +4,17 @@ import { isDeepStrictEqual } from "node:util";
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { jsonCommand, resultFrom } from "../../../src/raft/definition/commands.ts";
-import { Coordinator } from "../../../src/raft/definition/coordinator.ts";
-import { Machine } from "../../../src/raft/definition/machine.ts";
+import { copy } from "../../../src/raft/definition/draft/copier.ts";
 import { fromText, toText } from "../../../src/raft/definition/values.ts";
-import { Lines } from "../../store/embed/members.ts";
-import { ManualTimers } from "../../support/manual-clock.ts";
+import { member } from "./lone-machine.ts";
 
-/** Returns a state machine that has applied the first decision of its cluster. Its only command is `change`. */
-function member<State extends object>(initial: State, change: (state: State) => unknown = () => 0) {
-  const logger = new Lines();
-  const definition = { name: "test", initial, commands: { change: change as () => unknown } };
-  const machine = new Machine(definition);
-  const coordinator = new Coordinator(machine, definition);
-  coordinator.start({
-    id: "n1/a",
-    logger,
-    clock: new ManualTimers(),
-    scratch: undefined,
-    logAtStart: { index: 0, term: 0 },
-    savedIndex: () => 0,
-    leader: () => "n1/a",
-    availableBytes: () => undefined,
-    keepLog: async () => undefined,
+/** Matches the error of a command that has failed with this text. */
+const failure = (text: string) =>
+  expect.objectContaining({
+    code: "RAFT_APPLY_FAILED",
+    outcome: "rejected",
+    message: expect.stringContaining(text),
   });
-  let index = 0;
-  const run = (payload: Uint8Array = Buffer.from(machine.parse("change", undefined))) =>
-    (machine.apply([{ index: (index += 1), term: 1, time: 0, payload }]) as [string])[0];
-  run(coordinator.decide({ term: 1, time: 0, formatVersion: 1 }, { all: [] } as never));
-  return Object.assign(machine, {
-    logger,
-    run,
-    read: (select?: (state: State) => unknown) => machine.query(select),
-  });
-}
 
 test("every fit value comes back unchanged, also with fields that look like tags", async () => {
   const key = fc.constantFrom(
@@ -80,7 +58,7 @@ test("a snapshot keeps Infinity, Map, Set and Date, and an object that occurs tw
     member(initial, ({ byId, all }) => void all.add(byId.set(1, {}).get(1) ?? {})),
     member(initial),
   ];
-  first.run();
+  first.change();
 
   await second.restore(first.snapshot());
 
@@ -93,16 +71,30 @@ test("an unserializable value is refused with its path in initial and in a comma
   expect(() => jsonCommand("a", { run: parseInt })).toThrow("input.run is a function");
 });
 
-test.each<[string, (state: object) => unknown]>([
-  ["is an instance of RegExp", () => /a/],
-  ["is a function", () => parseInt],
-])("a value in the state that %s is named, and ends a snapshot", async (text, make) => {
-  const machine = member({ total: 1 }, (state) => void Object.assign(state, { odd: make(state) }));
+const revoked = Proxy.revocable({}, {});
+revoked.revoke();
 
-  machine.run();
+test.each<[string, () => unknown]>([
+  ["state.odd is an instance of RegExp", () => /a/],
+  ["state.odd is a function", () => parseInt],
+  ["state.odd[1].a is a symbol", () => [0, { a: Symbol("a") }]],
+  ["state.odd has the key Symbol(meta)", () => Object.defineProperty({}, Symbol("meta"), {})],
+  ["state.odd.a is not enumerable", () => Object.defineProperty({}, "a", {})],
+  ["state.odd.a is locked", () => Object.defineProperty({}, "a", { enumerable: true })],
+  ["state.odd is a Map with the field a", () => Object.assign(new Map(), { a: 1 })],
+  ["state.odd is an instance of Float64Array", () => new Float64Array(1)],
+  ["state.odd is an array, and cannot store the field index", () => /a/.exec("a")],
+  ["state.odd has more than 1000000 holes", () => Object.assign([], { 2_000_000: 1 })],
+  ["revoked", () => revoked.proxy],
+])("a command fails without an effect if %s", (text, make) => {
+  const machine = member(
+    { total: 1 },
+    (state) => void Object.assign(state, { total: 2, odd: make() }),
+  );
 
-  await expect(machine.restore(machine.snapshot())).rejects.toThrow(`state.odd ${text}`);
-  expect(machine.read((state) => "odd" in state)).toBe(true);
+  expect(machine.change).toThrow(failure(text));
+
+  expect(machine.read()).toEqual({ total: 1 });
 });
 
 const SHELF = {
@@ -131,17 +123,19 @@ describe.each([2, 6000])("a state with %i rows", (size) => {
       results.get(state) ?? results.set(state, state.rows.size).get(state);
 
     const totals = [1, 2, 3].map(
-      () => (machine.run(), [1, 2].map(() => machine.read(selectTotal))),
+      () => (machine.change(), [1, 2].map(() => machine.read(selectTotal))),
     );
 
     expect(totals).toEqual([1, 2, 3].map((added) => [size + added, size + added]));
     expect(results.size).toBe(3);
   });
 
-  test("a read can pass the state to structuredClone and isDeepStrictEqual", () => {
+  test("a read can pass the state to copy and isDeepStrictEqual, and structuredClone throws", () => {
     const machine = member({ rows: rowsOf(size) });
 
-    expect(machine.read((state) => structuredClone(state).rows.size)).toBe(size);
+    expect(machine.read((state) => copy(state).rows.set(-1, { id: 0 }).size)).toBe(size + 1);
+    expect(() => machine.read((state) => structuredClone(state))).toThrow("could not be cloned");
+    expect(() => machine.read(({ rows }) => structuredClone(rows))).toThrow("needs copy()");
     expect(machine.read(({ rows }) => isDeepStrictEqual(rows, rowsOf(size)))).toBe(true);
   });
 });
@@ -151,7 +145,7 @@ test("a read gets a new root after a snapshot has replaced the state", async () 
     member({ total: 0 }, (state) => (state.total = 5)),
     member({ total: 0 }),
   ];
-  source.run();
+  source.change();
   expect(target.read(({ total }) => total)).toBe(0);
 
   await target.restore(source.snapshot());
@@ -159,24 +153,12 @@ test("a read gets a new root after a snapshot has replaced the state", async () 
   expect(target.read(({ total }) => total)).toBe(5);
 });
 
-test.each([{}, [], new Map()])(
-  "a root without fields is not copied for a read, case %#",
-  (initial) => {
-    let changed: object | undefined;
-    const machine = member<object>(initial, (state) => void (changed = state));
-
-    machine.run();
-
-    expect(machine.read((state) => state === changed)).toBe(true);
-  },
-);
-
 test("a very large result causes one warning, whose advice avoids it", () => {
   const returning = member({ rows: rowsOf(10_000) }, (state) => state.rows.set(0, { id: 0 }));
   const advised = member({ rows: rowsOf(10_000) }, (state) => void state.rows.set(0, { id: 0 }));
   const small = member({ rows: rowsOf(100) }, (state) => state.rows.set(0, { id: 0 }));
 
-  for (const each of [returning, returning, advised, small]) each.run();
+  for (const each of [returning, returning, advised, small]) each.change();
 
   expect(
     returning.logger.text.match(/the command change has returned \d+ kB.* void /g),
@@ -190,14 +172,12 @@ test.each<unknown>([
   { constructor: { name: { toString: 1 } } },
   new Date(5),
   new Map(),
-])("a row with the key __proto__ is named, and ends a snapshot, case %#", async (row) => {
+])("a row with the key __proto__ fails its command, case %#", (row) => {
   const machine = member({ users: { ann: 1 } }, ({ users }) =>
     Reflect.set(users, "__proto__", row),
   );
 
-  machine.run();
-
-  await expect(machine.restore(machine.snapshot())).rejects.toThrow(/state.users .*__proto__/);
+  expect(machine.change).toThrow(failure("state.users cannot store __proto__"));
 });
 
 class Day extends Date {
@@ -215,19 +195,17 @@ test.each<object>([
   new (class Buffer {
     size = 5;
   })(),
-])("a class that only resembles a built-in one ends a snapshot, case %#", async (odd) => {
+])("a class that only resembles a built-in one fails its command, case %#", (odd) => {
   const machine = member({}, (state) => void Object.assign(state, { odd }));
 
-  machine.run();
-
-  await expect(machine.restore(machine.snapshot())).rejects.toThrow("state.odd is an instance of");
+  expect(machine.change).toThrow(failure("state.odd is an instance of"));
 });
 
 test("a subclass of Date without methods, as fake timers have it, is a Date", () => {
   expect(member({ at: new (class extends Date {})(5) }).read()).toEqual({ at: new Date(5) });
 });
 
-test("a getter is refused in initial, and never runs in the state", async () => {
+test("a getter is refused in initial, and in a command, and never runs", () => {
   const odd = {
     get mean(): number {
       throw new Error("no rows");
@@ -235,9 +213,7 @@ test("a getter is refused in initial, and never runs in the state", async () => 
   };
   const machine = member({}, (state) => void Object.assign(state, { odd }));
 
-  machine.run();
-
-  await expect(machine.restore(machine.snapshot())).rejects.toThrow("state.odd.mean is a function");
+  expect(machine.change).toThrow(failure("state.odd.mean is a function"));
   expect(() => member(odd)).toThrow("initial.mean is a function");
 });
 
@@ -251,7 +227,7 @@ test.each([2 ** 32 - 1, -1])("a short command cannot claim an array of length %i
   const machine = member({});
   const line = `change\t${JSON.stringify({ $sparse: { length } })}`;
 
-  expect(() => machine.prepare(Buffer.from(`+${line}`))).toThrow("not a name with JSON");
+  expect(() => machine.machine.prepare(Buffer.from(`+${line}`))).toThrow("not a name with JSON");
   expect(() => resultFrom(machine.run(Buffer.from(`\n${line}`)))).toThrow("not a name with JSON");
   expect(() => jsonCommand("a", { list: Object.assign([], { 9: 1 }) })).toThrow("input.list has");
 });
@@ -262,27 +238,14 @@ test.each<() => unknown>([
     throw thrown as Error;
   }),
 ])("an unusual failure of a command fails only its call, case %#", (change) => {
-  const result = member({}, change).run();
-
-  expect(() => resultFrom(result)).toThrow(expect.objectContaining({ code: "RAFT_APPLY_FAILED" }));
-});
-
-test("a replay with a fix finds that the command has failed in the cluster", () => {
-  const [buggy, fixed] = [member({}, () => JSON.parse("{")), member({})];
-  for (const each of [buggy, fixed]) each.run();
-  const decision = { type: "exceptions", after: 2, exceptions: buggy.header.exceptions };
-
-  for (const each of [buggy, fixed]) each.run(Buffer.from(`=${JSON.stringify(decision)}`));
-
-  expect(buggy.cause).toBeUndefined();
-  expect(fixed.cause?.problem).toMatch(/command 2 has failed.*needs a new version/);
+  expect(member({}, change).change).toThrow(failure(""));
 });
 
 test("a state that a command has frozen takes the next command", () => {
   const machine = member({ users: 0 }, (state) => ((state.users += 1), Object.freeze(state)));
 
-  machine.run();
-  machine.run();
+  machine.change();
+  machine.change();
 
   expect(machine.read()).toEqual({ users: 2 });
 });

@@ -1,11 +1,13 @@
 /** The values of a definition: in commands, snapshots and comparisons. */
 
 import * as fc from "fast-check";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test } from "vitest";
 import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
 import { HeldState } from "../../../src/raft/definition/held-state.ts";
-import { silentLogger } from "../../../src/raft/util/logging.ts";
+import { Draft } from "../../../src/raft/definition/draft/draft.ts";
 import { copyOf, fromText, toText } from "../../../src/raft/definition/values.ts";
+import { command, dump, initial, run } from "./draft/programs.ts";
+import { member } from "./lone-machine.ts";
 
 /** Each step seems to take long, so it gets a turn of its own. */
 function held(value: object) {
@@ -17,9 +19,10 @@ function held(value: object) {
 }
 
 async function restored<State extends object>(value: State): Promise<State> {
-  const { state } = held({});
-  await state.restore(held(value).state.snapshot(0), () => undefined);
-  return state.value as State;
+  return (await held({}).state.read(
+    held(value).state.snapshot([], value),
+    () => undefined,
+  )) as State;
 }
 
 async function recordsOf(value: object): Promise<string[]> {
@@ -94,49 +97,16 @@ test("a snapshot keeps shared rows across slices, and a long cycle", async () =>
   );
 });
 
-test("a snapshot keeps what is frozen or sealed, also a Map as immer freezes it", async () => {
-  const map = Object.freeze(Object.assign(new Map([[1, 2]]), { clear: parseInt }));
-
-  const copy = await restored({ map, list: Object.freeze([{}]), row: Object.seal({ n: 1 }) });
-
-  expect([copy.list, copy.list[0], copy.row].map(Object.isFrozen)).toEqual([true, false, false]);
-  expect(Object.isSealed(copy.row)).toBe(true);
-  expect(() => copy.map.clear()).toThrow("frozen");
-  expect(copy.map.get(1)).toBe(2);
-});
-
-const draft = Proxy.revocable({}, {});
-draft.revoke();
-
-test.each<[string, () => unknown]>([
-  [" has the key Symbol(meta)", () => Object.defineProperty({}, Symbol("meta"), {})],
-  [".a is not enumerable", () => Object.defineProperty({}, "a", {})],
-  [".a is locked", () => Object.defineProperty({}, "a", { enumerable: true })],
-  [".a is a function", () => Object.defineProperty({}, "a", { get: () => 1 })],
-  [" is a Map with the field a", () => Object.assign(new Map(), { a: 1 })],
-  [" is an instance of Float64Array", () => new Float64Array(1)],
-  [" is a Proxy", () => draft.proxy],
-])("a check finds that state.odd%s, and a snapshot fails", async (text, make) => {
-  const value = { odd: make(), total: 1 };
-  const { state } = held(value);
-
-  state.onApplied(1);
-
-  expect(state.unserializable).toContain(`state.odd${text}`);
-  await expect(restored(value)).rejects.toThrow(`state.odd${text}`);
-  expect(() => toText("initial", value)).toThrow(TypeError);
-});
-
 test.each([
-  ['{"state":{},"logged":[]}', "RAFT_FORMAT_VERSION"],
-  ['["state 2",0]\n[[],"a",1,[-1]]\n', "RAFT_FORMAT_VERSION"],
-  ['["state 3",0]\n[[],"a",1]\n', "RAFT_CORRUPT"],
+  ['{"state":{},"logged":[]}\n', "RAFT_FORMAT_VERSION"],
+  ['["state 1",0]\n[[],"a",1,[-1]]\n', "RAFT_FORMAT_VERSION"],
+  ['["state 4",{"version":0}]\n[[],"a",1]\n', "RAFT_CORRUPT"],
 ])("the snapshot %j is refused with %s", async (text, code) => {
-  const { state } = held({ kept: 1 });
+  const machine = member({ kept: 1 });
 
-  await expect(state.restore(streamOf(text), () => undefined)).rejects.toMatchObject({ code });
+  await expect(machine.restore(streamOf(text))).rejects.toMatchObject({ code });
 
-  expect(state.value).toEqual({ kept: 1 });
+  expect(machine.read()).toEqual({ kept: 1 });
 });
 
 test("a snapshot keeps shared rows although it needs several maps to number them @slow", async () => {
@@ -147,24 +117,68 @@ test("a snapshot keeps shared rows although it needs several maps to number them
   expect([copy.first === copy.all[0], copy.last === copy.all.at(-1)]).toEqual([true, true]);
 });
 
-test("commands wait for the walk, but not for the consumer of a snapshot", async () => {
-  const { state, load } = held(Object.fromEntries(rows(13_000).entries()));
+test("a snapshot and a comparison show the state at their start, whatever changes meanwhile @slow", async () => {
+  const property = fc.asyncProperty(
+    fc.array(command, { maxLength: 8 }),
+    fc.nat(2100),
+    async (commands, skipped) => {
+      // The padding decides where in the state the steps of a walk end.
+      const rest = initial();
+      const value = { padding: Array.from({ length: skipped }, () => 0), rest, again: rows(700) };
+      const [state, before, records] = [new HeldState(value), dump(value), await recordsOf(value)];
+      const [snapshot, pages] = [state.snapshot([], value), state.records([])];
+      const chunks = [(await snapshot.next()).value as Uint8Array];
+      const found = [...((await pages.next()).value as string[][])];
 
-  await state.snapshot(0).next();
-  expect(load).toMatchObject({ isHolding: true, graceMs: 50 });
-  await state.busy;
+      for (const choices of commands) {
+        const draft = new Draft(rest);
+        draft.run((view) => run(view, choices));
+        state.patch(rest, draft.finish() ?? [[]], 0);
+        const [chunk, page] = [await snapshot.next(), await pages.next()];
+        if (chunk.done !== true) chunks.push(chunk.value);
+        if (page.done !== true) found.push(...(page.value as unknown as string[][]));
+      }
+      for await (const chunk of snapshot) chunks.push(chunk);
+      for await (const page of pages) found.push(...(page as unknown as string[][]));
 
-  expect([state.busy, load.isHolding]).toEqual([undefined, false]);
+      const all = (async function* () {
+        yield* chunks;
+      })();
+      expect(dump(await state.read(all, () => undefined))).toBe(before);
+      expect(found.map((record) => record.join(" "))).toEqual(records);
+    },
+  );
+  await fc.assert(property, { numRuns: 60 });
+});
+
+test("a wide object makes the members allow for a pause", async () => {
+  const { state } = held(Object.fromEntries(rows(13_000).entries()));
+
+  await Array.fromAsync(state.snapshot([], state.value));
+
+  expect(state.graceMs).toBe(50);
 });
 
 test("a stop ends a comparison", async () => {
   const { state, load } = held(rows(5000));
-  const page = state.records([]).next();
+  const pages = state.records([]);
+  await pages.next();
 
   load.isStopped = true;
 
-  await expect(page).rejects.toMatchObject({ code: "RAFT_STOPPED" });
-  expect(state.busy).toBeUndefined();
+  await expect(pages.next()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+});
+
+test("a comparison passes on the records of a large state while it walks", async () => {
+  const sizes: number[] = [];
+
+  for await (const page of new HeldState({ numbers: rows(100_000).map(({ id }) => id) }).records(
+    [],
+  ))
+    sizes.push(page.length);
+
+  expect(sizes.reduce((sum, size) => sum + size)).toBe(100_002);
+  expect(Math.max(...sizes)).toBeLessThan(5000);
 });
 
 test("records name the row, and ignore sharing and the order of fields", async () => {
@@ -177,25 +191,4 @@ test("records name the row, and ignore sharing and the order of fields", async (
     expect.stringContaining("state/b[7] "),
   ]);
   expect(await recordsOf(new Set([1, 2]))).not.toEqual(await recordsOf(new Set([2, 1])));
-});
-
-test.each([
-  ["shows the growth of a large state at once", true],
-  ["does not count with another clock, so that a seed can be replayed", false],
-])("the size of the heap %s", (_, isReal) => {
-  const value = { rows: Array.from({ length: 10_000 }, () => 0), odd: 0 as unknown };
-  let now = 0;
-  const clock = isReal ? systemClock : (Object.create(systemClock) as Clock);
-  const spy = vi.spyOn(systemClock, "now").mockImplementation(() => now);
-  onTestFinished(() => spy.mockRestore());
-  const state = Object.assign(new HeldState(value), { host: { clock, logger: silentLogger } });
-  state.onApplied(1);
-  value.odd = () => 1;
-
-  now += 200;
-  state.onApplied(1);
-
-  expect(state.unserializable !== undefined).toBe(isReal);
-  state.onTurn((now += 500));
-  expect(state.unserializable).toContain("state.odd");
 });

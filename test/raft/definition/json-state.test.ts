@@ -2,13 +2,9 @@
 
 import { describe, expect, test } from "vitest";
 import { z } from "zod";
-import { jsonCommand } from "../../../src/raft/definition/commands.ts";
+import { jsonCommand, resultFrom } from "../../../src/raft/definition/commands.ts";
 import { jsonState } from "../../../src/raft/definition/json-state.ts";
-import type {
-  AppliedCommand,
-  LeaderTask,
-  StateMachine,
-} from "../../../src/raft/interfaces/state-machine.ts";
+import type { LeaderTask, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import {
   MemoryNetwork,
@@ -20,6 +16,7 @@ import {
 import { Cluster } from "../../support/cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { quickConformance } from "../../support/conformance.ts";
+import { loneMachine } from "./lone-machine.ts";
 
 type Totals = Record<string, number>;
 
@@ -30,25 +27,24 @@ interface Addition {
 
 const INITIAL: Totals = { start: 1 };
 
-function totals(): StateMachine<number, void, Totals> {
-  return jsonState({
-    name: "unnamed",
-    initial: INITIAL,
-    commands: { add: (state, { name, by }: Addition) => (state[name] = (state[name] ?? 0) + by) },
-  });
-}
-
-function entry(index: number, payload: Uint8Array): AppliedCommand {
-  return { index, term: 1, time: index, payload };
-}
+const TOTALS = {
+  name: "unnamed",
+  initial: INITIAL,
+  commands: {
+    add: (state: Totals, { name, by }: Addition) => (state[name] = (state[name] ?? 0) + by),
+  },
+};
 
 describe("a jsonState", () => {
   const cases = quickConformance({
-    create: totals,
-    commands: (seed) =>
-      Array.from({ length: 30 }, (_, n) =>
-        jsonCommand("add", { name: `key ${(seed + n) % 7}`, by: n }),
-      ),
+    create: (): StateMachine<number, void, Totals> => jsonState(TOTALS),
+    // The entries that a leader makes of the commands. Each run has two parts.
+    commands(seed) {
+      const leader = loneMachine(TOTALS, 20);
+      for (let n = 0; n < 15; n += 1)
+        leader.propose("add", { name: `key ${(seed + n) % 7}`, by: n });
+      return leader.log.map(({ payload }) => payload);
+    },
     queries: () => [undefined],
   });
   test.each(cases.map(({ name, run }) => [name, run] as const))("%s", async (_, run) => {
@@ -56,21 +52,20 @@ describe("a jsonState", () => {
   });
 });
 
-test("a command that is not JSON is rejected and changes nothing", async () => {
-  const machine = totals();
-  const results = machine.apply([
-    entry(1, Buffer.from("\nadd\t{")),
-    entry(2, jsonCommand("add", { name: "a", by: 2 })),
-  ]);
-  expect(results).toEqual([expect.stringContaining("RAFT_INVALID_COMMAND"), "2"]);
-  expect(machine.query()).toEqual({ start: 1, a: 2 });
+test("a command that is not JSON is rejected and changes nothing", () => {
+  const machine = loneMachine(TOTALS);
+
+  expect(() => resultFrom(machine.run(Buffer.from("\nadd\t{")))).toThrow("not a name with JSON");
+
+  expect(machine.propose("add", { name: "a", by: 2 })).toBe(2);
+  expect(machine.query(undefined)).toEqual({ start: 1, a: 2 });
 });
 
-test("state machines share neither the initial state nor the answers to queries", async () => {
-  const [one, other] = [totals(), totals()];
-  await one.apply([entry(1, jsonCommand("add", { name: "start", by: 1 }))]);
-  Object.assign(await one.query(), { start: 100 });
-  expect([await one.query(), await other.query(), INITIAL]).toEqual([
+test("state machines share neither the initial state nor the answers to queries", () => {
+  const [one, other] = [loneMachine(TOTALS), loneMachine(TOTALS)];
+  one.propose("add", { name: "start", by: 1 });
+  Object.assign(one.query(undefined) as object, { start: 100 });
+  expect([one.query(undefined), other.query(undefined), INITIAL]).toEqual([
     { start: 2 },
     { start: 1 },
     { start: 1 },
@@ -165,7 +160,7 @@ test("after a command has thrown, the node goes on, and a corrected version cont
   await clock.settle(wrong.propose(jsonCommand("push", { items: [1] })));
   await expect(clock.settle(wrong.propose(jsonCommand("push", {})))).rejects.toMatchObject({
     code: "RAFT_APPLY_FAILED",
-    outcome: "unknown",
+    outcome: "rejected",
   });
   expect((await clock.settle(wrong.read(undefined))).answer).toEqual([0, 1]);
   await clock.settle(wrong.stop());
@@ -177,22 +172,18 @@ test("after a command has thrown, the node goes on, and a corrected version cont
 });
 
 test("later commands change neither a result nor an answer that is a part of the state", () => {
-  const machine = jsonState({
+  type Office = { desk: { last: number } };
+  const machine = loneMachine({
     name: "unnamed",
     initial: { desk: { last: 0 } },
-    commands: {
-      next({ desk }) {
-        desk.last += 1;
-        return desk;
-      },
-    },
-    query: ({ desk }) => ({ desk }),
+    commands: { next: ({ desk }: Office) => ((desk.last += 1), desk) },
+    query: ({ desk }: Office) => ({ desk }),
   });
-  const answer = machine.query();
+  const answer = machine.query(undefined);
 
-  const results = machine.apply([1, 2].map((index) => entry(index, jsonCommand("next"))));
+  const results = [1, 2].map(() => machine.propose("next"));
 
-  expect([answer, results]).toEqual([{ desk: { last: 0 } }, ['{"last":1}', '{"last":2}']]);
+  expect([answer, results]).toEqual([{ desk: { last: 0 } }, [{ last: 1 }, { last: 2 }]]);
 });
 
 test("a wait is returned as it is", () => {

@@ -11,6 +11,7 @@ import { withExtension } from "../../../src/raft/server/with-clients.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { Cluster } from "../../support/cluster.ts";
 import { membersOf } from "../replicate/members.ts";
+import { loneMachine } from "./lone-machine.ts";
 
 const INVALID = { code: "RAFT_INVALID_COMMAND", outcome: "rejected" };
 const LARGEST = 10n ** 10_000n - 1n;
@@ -66,14 +67,9 @@ test("an input with a bigint of more than 10,000 digits is refused, however it i
 });
 
 test("a computed bigint of more than 10,000 digits is saved and restored", async () => {
-  const machine = jsonState(counter);
-  const entries = [`\nadd\t{"$bigint":"${LARGEST}"}`, "\nsquare"].map((text, at) => ({
-    index: at + 1,
-    term: 1,
-    time: 0,
-    payload: Buffer.from(text),
-  }));
-  await machine.apply(entries);
+  const machine = loneMachine(counter);
+  machine.propose("add", LARGEST);
+  machine.propose("square");
 
   const restored = jsonState(counter);
   await restored.restore(machine.snapshot() as never);

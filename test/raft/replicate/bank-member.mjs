@@ -4,41 +4,28 @@ import { Metrics, Refusal, replicate } from "quorate/raft";
 
 const [code, options] = [process.argv[2], JSON.parse(process.argv[3])];
 
-class Tally {
-  #count = 0;
-  add() {
-    return (this.#count += 1);
-  }
-}
-
 const v1 = {
   name: "bank",
   initial: { total: 0, ids: new Set() },
   commands: {
     deposit(state, cents) {
       if (code === "refusing" || cents < 0) throw new Refusal("NOT_ALLOWED");
-      return (state.total += code === "late helper" ? checked(cents) : cents);
+      return (state.total += cents);
     },
-    // Only the canary can apply it.
-    pay: (state, cents) => (state.total += code === "canary" ? cents : cents.value.amount),
-    charge: (state) => (state.total += code === "higher fee" ? 2 : 1),
     fail: (state) => state.nothing.here,
-    mail(state, address) {
-      if (code !== "canary") throw new Error(`no mail for ${address}`);
-    },
-    keep: (state, key) => void (state.kept = { [key]: new Tally() }),
     book: ({ ids }, id) => void ids.add(id),
-    count: (state) => (state.tally ??= new Tally()).add(),
-    forget: (state) => delete state.tally,
+    address: (state, address) => void (state.address = address),
+    work(state, ms) {
+      process.stderr.write(`works for ${ms} ms\n`);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+      return (state.total += 1);
+    },
   },
 };
-const upgrade = (state) => {
-  const { tally } = state;
-  delete state.tally;
-  if (code === "bad upgrade") throw new TypeError("a typo");
-  state.total += tally.add() - 1;
+const upgrade = ({ address }) => {
+  throw new TypeError(`no mail for ${address}`);
 };
-const definition = code.endsWith("upgrade") ? { ...v1, version: 2, previous: v1, upgrade } : v1;
+const definition = code === "bad upgrade" ? { ...v1, version: 2, previous: v1, upgrade } : v1;
 
 const metrics = new Metrics();
 const bank = await replicate({ ...definition, ...options });
@@ -64,6 +51,3 @@ async function answer({ number, name, args }) {
 }
 process.on("message", (request) => void answer(request));
 process.send({ number: 0 });
-
-await bank.ready().catch(() => undefined);
-const checked = (cents) => cents;

@@ -7,15 +7,14 @@ import type { NodeStatus } from "../../../src/raft/index.ts";
 import { threeMembers } from "../../store/embed/members.ts";
 import { LONG_TIMEOUT_MS, quorate } from "../../tools/cli/support.ts";
 
-type Code =
-  "right" | "late helper" | "refusing" | "canary" | "higher fee" | "upgrade" | "bad upgrade";
+type Code = "right" | "refusing" | "bad upgrade";
 type Answer = { number: number; value?: unknown; error?: { code: string; message: string } };
 
-export const SOON = { timeout: LONG_TIMEOUT_MS };
+const SOON = { timeout: LONG_TIMEOUT_MS };
 
-export type Bank = Awaited<ReturnType<typeof startBank>>;
+type Bank = Awaited<ReturnType<typeof startBank>>;
 
-export async function startBank(code: Code, options: object, env: NodeJS.ProcessEnv = {}) {
+async function startBank(code: Code, options: object, env: NodeJS.ProcessEnv = {}) {
   const args = [code, JSON.stringify({ timeoutMs: LONG_TIMEOUT_MS, ...options })];
   const child = fork(new URL("bank-member.mjs", import.meta.url), args, {
     execArgv: [],
@@ -105,11 +104,6 @@ export async function banksOf(codes: readonly Code[], options: object = {}) {
     startAll: (code: Code, env?: NodeJS.ProcessEnv) =>
       Promise.all(numbers.map((n) => start(n, code, env))),
     totals: () => Promise.all(numbers.map((n) => at(n).total())),
-    /** Runs a command that a status has quoted. */
-    async follow(advice: string | undefined = ""): Promise<void> {
-      const { stdout } = await run(...advice.split(" ").slice(1), "--yes");
-      expect(stdout).toMatch(/has the (same )?state/);
-    },
   };
 }
 

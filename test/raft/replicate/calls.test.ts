@@ -3,10 +3,11 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
 import type { CallOptions } from "../../../src/raft/client/options.ts";
+import type { Machine } from "../../../src/raft/definition/machine.ts";
 import { defineState, Refusal, type CommandInfo } from "../../../src/raft/index.ts";
 import { Disks, FULL } from "../../support/disks.ts";
 import { watch } from "../node/support/outcome.ts";
-import { membersOf } from "./members.ts";
+import { membersOf, membersWith } from "./members.ts";
 
 type Total = { total: number };
 const add = (state: Total, amount: number) => (state.total += amount);
@@ -169,9 +170,13 @@ test("each command of a batch has its own time limit", async () => {
 });
 
 const lengths = { ...counter, commands: { length: (_: Total, text: string) => text.length } };
+const storing = {
+  ...counter,
+  commands: { length: (state: object, text: string) => Object.assign(state, { text }).text.length },
+};
 
 test("a full disk takes the short commands of a batch, and later commands share an entry again", async () => {
-  const { at, settle, storageOf, clock } = await membersOf(lengths);
+  const { at, settle, storageOf, clock } = await membersOf(storing);
   const send = (...sizes: number[]) =>
     settle(Promise.allSettled(sizes.map((size) => at(1).propose("length", "x".repeat(size)))));
   const disks = new Disks();
@@ -215,10 +220,17 @@ test("a watch yields the present value and each new one, and a slow consumer get
 });
 
 test("a watch sees a state that has come as a snapshot @slow", async () => {
-  const wrong = { ...counter, commands: { add: () => 0 } };
-  const { at, settle, propose } = await membersOf<Total>(counter, counter, wrong);
+  const machines: Machine[] = [];
+  const { at, settle, propose } = await membersWith<Total>(
+    { prepare: ({ machine }, n) => (machines[n] = machine) },
+    counter,
+    counter,
+    counter,
+  );
+  await propose(3, "add", 5);
+  await settle(at(3).read());
+  Object.assign(machines[3]?.state.value ?? {}, { total: 0 });
   const totals = at(3).watch(({ total }) => total);
-  await propose(1, "add", 5);
   await settle(totals.next());
   const waiting = totals.next();
 

@@ -1,4 +1,4 @@
-/** With the same code everywhere, a cluster recovers from kills without an operator, although some commands throw. */
+/** A cluster recovers from kills without an operator, although some commands throw. */
 
 import { expect, test } from "vitest";
 import { banksOf } from "./banks.ts";
@@ -35,13 +35,12 @@ async function lostIn(size: number, kills: number): Promise<unknown[]> {
   return lost;
 }
 
-test.each([1, 3])(
-  "%i members recover from 3 kills of all (only Linux: it has a boot id) @slow",
-  async (size) => expect(await lostIn(size, 3)).toEqual([]),
+test.each([1, 3])("%i members recover from 3 kills of all @slow", async (size) =>
+  expect(await lostIn(size, 3)).toEqual([]),
 );
 
 test.each([1, 3])(
-  "%i members recover from 100 kills of all (only Linux: it has a boot id) @nightly",
+  "%i members recover from 100 kills of all @nightly",
   async (size) => expect(await lostIn(size, 100)).toEqual([]),
   900_000,
 );

@@ -54,9 +54,9 @@ function filesIn(folder: string): string[] {
     .toSorted();
 }
 
-/** Runs a program that has `replicate` and `Refusal`. Kills it after its first output, and returns this output. */
+/** Runs a program that has `replicate`. Kills it after its first output, and returns this output. */
 async function firstOutputOf(data: string, program: string): Promise<string> {
-  const code = `import { writeSync } from "node:fs"; import { Refusal, replicate } from "quorate/raft"; ${program}`;
+  const code = `import { writeSync } from "node:fs"; import { replicate } from "quorate/raft"; ${program}`;
   const child = spawn(process.execPath, ["--input-type=module", "--eval", code], {
     env: { ...process.env, QUORATE_DATA: data },
     stdio: ["ignore", "pipe", "ignore"],
@@ -171,22 +171,6 @@ test("a version that is held back may change, and is fixed once it is active", a
   expect(await (await start(v2, { data })).read()).toEqual({ euros: 10 });
 });
 
-test("a member can be rolled back if its upgrade has succeeded, but that of the cluster has failed", async () => {
-  const { optionsOf } = await afterVersion1();
-  const failing = { ...v2, upgrade: () => JSON.parse("{") };
-  const others = await Promise.all([1, 2].map((n) => start(failing, optionsOf(n))));
-  for (const till of others) await till.propose("sell", 1);
-  const logger = new Lines();
-  const lucky = await start(v2, { ...optionsOf(3), logger, electionTimeoutMs: 5000 });
-  await logger.shows(/version 2 is active/);
-  await expect.poll(() => lucky.version(), LONG_TIMEOUT).toBe(1);
-  await lucky.close();
-
-  const rolledBack = await start(v1, optionsOf(3));
-
-  expect(await rolledBack.read()).toEqual({ euros: 7 });
-});
-
 test("quorate status exits with 1 while a switch waits for a dead member, and with 0 after its removal", async () => {
   const { optionsOf, addressOf } = await afterVersion1();
   const logger = new Lines();
@@ -220,15 +204,14 @@ test("quorate status exits with 1 while a switch waits for a dead member, and wi
   await shows(0, "reports that version 2 is active.");
 });
 
-test("after an endless loop in a command, only a fix without a version lets the member start", async () => {
+test("a restart ends an endless loop in a command, which has no effect", async () => {
   const data = await temporaryFolder();
   const definitions = `
     function split(state, size) {
       if (size === 0) writeSync(1, "loops");
       for (let left = 10; left > 0; left -= size) state.parts += 1;
     }
-    const v1 = { name: "parts", initial: { parts: 0 }, commands: { split } };
-    const commands = { split(state, size) { if (size <= 0) throw new Refusal("SIZE"); split(state, size); } };`;
+    const v1 = { name: "parts", initial: { parts: 0 }, commands: { split } };`;
   const run = (definition: string, calls = "") =>
     firstOutputOf(
       data,
@@ -236,6 +219,5 @@ test("after an endless loop in a command, only a fix without a version lets the 
     );
   expect(await run("v1", 'for (const size of [5, 0]) await propose("split", size);')).toBe("loops");
 
-  expect(await run("{ ...v1, version: 2, previous: v1, commands }")).toBe("loops");
-  expect(await run("{ ...v1, commands }", 'await propose("split", 10);')).toBe("3");
+  expect(await run("v1", 'await propose("split", 10);')).toBe("3");
 });

@@ -209,14 +209,15 @@ test.each<[object, string]>([
   await expect(replicate({ ...valid, ...options })).rejects.toThrow(text);
 });
 
-test("a member goes on after too large commands and results, and a comparison of an unserializable state @slow", async () => {
+test("a member goes on after too large commands and results @slow", async () => {
   await using texts = await replicate({
     ...QUIET,
     name: "test",
     storage: memoryStorage(),
     initial: {},
     commands: {
-      repeat: (state, text: string) => Object.assign(state, { odd: /a/ }) && text.repeat(1000),
+      repeat: (state, text: string) =>
+        Object.assign(state, { last: text.length }) && text.repeat(1000),
     },
   });
 
@@ -224,10 +225,11 @@ test("a member goes on after too large commands and results, and a comparison of
     outcome: "rejected",
   });
   await expect(texts.propose("repeat", "a".repeat(9e3))).rejects.toMatchObject({
-    outcome: "unknown",
+    code: "RAFT_TOO_LARGE",
+    outcome: "rejected",
   });
-  await Promise.allSettled([texts.node.verify()]);
 
+  expect(await texts.read()).toEqual({});
   expect(await texts.propose("repeat", "")).toBe("");
 });
 
@@ -281,7 +283,7 @@ test("a command can propose and read, and these calls run after its turn", async
     initial: { items: [] as number[] },
     commands: {
       push({ items }, item: number): void {
-        if (item === 1) later.push(list.propose("push", 3), list.read(undefined, LOCAL));
+        if (item === 1) later.push(list.propose("push", 3), list.read());
         items.push(item);
       },
     },

@@ -11,7 +11,6 @@ import { configurationOf } from "../../core/state.ts";
 import type { NodeId } from "../../core/types.ts";
 import { rejection, type RaftError } from "../../errors.ts";
 import type {
-  CheckCost,
   ChecksumReport,
   ChecksumRequest,
   VerdictMessage,
@@ -36,15 +35,7 @@ const MAX_RESTARTS = 3;
 /** Maximum time in milliseconds until a cluster's first check, and until the next check after an inconclusive result. */
 const SOON_MS = 600_000;
 
-/**
- * The state of a definition is also compared after commands, if a check blocks commands for at most `heldMs`. Until that time is measured, the
- * size of the snapshot decides. The pause between two such checks is `rest` times their work, and at least `pauseMs`. A state of at most
- * `values` is slow only while the host is busy or the process is new, so its checks go on, with pauses of at most `SMALL_PAUSE_MS`.
- */
-const CHEAP = { heldMs: 200, values: 200_000, snapshotBytes: 8_000_000, rest: 35, pauseMs: 5000 };
-const SMALL_PAUSE_MS = 10_000;
-
-export const ABSENT = "it does not respond";
+const ABSENT = "it does not respond";
 
 /** The rest of the node, as far as the leader needs it. */
 export interface CheckHost extends Pick<Host, "state" | "members"> {
@@ -64,9 +55,6 @@ interface Check {
   readonly request: Pick<ChecksumRequest, "term" | "number" | "index">;
   readonly startedAt: number;
   readonly restarts: number;
-  /** Whether a member waits for the result before it becomes ready or stops. */
-  isAwaited: boolean;
-  readonly costs: CheckCost[];
   readonly findings: Map<NodeId, Finding>;
   /** The members that have no result yet. */
   readonly working: Map<NodeId, { heardAt: number; progress: number; progressAt: number }>;
@@ -75,9 +63,6 @@ interface Check {
 }
 
 export class Checks {
-  /** The cost of the last check. Each result carries it, so a new leader knows it. */
-  cost: CheckCost | undefined;
-  #endedAt: number;
   readonly #settings: PartSettings;
   readonly #host: CheckHost;
   readonly #startedAt: number;
@@ -92,15 +77,7 @@ export class Checks {
   constructor(settings: PartSettings, host: CheckHost) {
     this.#settings = settings;
     this.#host = host;
-    this.#startedAt = this.#endedAt = settings.clock.now();
-  }
-
-  /** Whether the state is compared after commands, at a start and at a stop. */
-  get isCheap(): boolean {
-    const { extension, storage, verifyEveryMs } = this.#settings;
-    if (extension.supervised === undefined || verifyEveryMs === 0) return false;
-    if (this.cost !== undefined) return this.cost.heldMs <= CHEAP.heldMs;
-    return (storage.snapshotBytes?.(this.#host.state.snapshot.id) ?? 0) <= CHEAP.snapshotBytes;
+    this.#startedAt = settings.clock.now();
   }
 
   /** Resolves with the result of the next check. This member must lead. */
@@ -120,13 +97,12 @@ export class Checks {
     if (now >= this.#sentAt + this.#timeOf(REPEAT_TIMEOUTS)) this.#announce(this.#host.last(), now);
   }
 
-  onReport({ from, term, number, progress, checksum, problem, cost }: ChecksumReport): void {
+  onReport({ from, term, number, progress, checksum, problem }: ChecksumReport): void {
     const now = this.#settings.clock.now();
     const check = this.#check;
     this.#host.members.gone.delete(from);
     // A report with number 0 asks for a new check, because the last result does not cover the member's state.
-    if (number === 0 && (progress === 0 || this.isCheap)) this.#isWanted ||= check === undefined;
-    if (number === 0 && check !== undefined) check.isAwaited = this.isCheap;
+    if (number === 0) this.#isWanted ||= check === undefined;
     const working = check?.working.get(from);
     if (working === undefined || term !== check?.request.term || number !== check.request.number)
       return;
@@ -134,7 +110,6 @@ export class Checks {
     if (problem === MISSED && isEarly) return this.#begin(now, check.restarts + 1);
     working.heardAt = now;
     if (progress > working.progress) Object.assign(working, { progress, progressAt: now });
-    if (cost !== undefined) check.costs.push(cost);
     const finding = checksum ?? problem;
     if (finding !== undefined) settle(check, from, finding);
   }
@@ -158,7 +133,7 @@ export class Checks {
 
   #isDue(now: number): boolean {
     if (this.#isWanted || this.#nextCallers.length > 0) return true;
-    const { clock, verifyEveryMs: everyMs, stateMachine, extension } = this.#settings;
+    const { clock, verifyEveryMs: everyMs, stateMachine } = this.#settings;
     const last = this.#host.last();
     const suspects =
       last?.outcome === "different"
@@ -167,10 +142,6 @@ export class Checks {
     if (suspects.some(({ result }) => result === "differs")) return true;
     if (last !== undefined && this.#hasLostOneSide(last)) return true;
     if (everyMs === 0 || stateMachine.records === undefined) return false;
-    const hasChanged = (extension.supervised?.changedAt ?? 0) > (last?.index ?? 0);
-    const restMs = Math.max(CHEAP.pauseMs, CHEAP.rest * (this.cost?.workedMs ?? 0));
-    const pauseMs = this.#isSmall ? Math.min(restMs, SMALL_PAUSE_MS) : restMs;
-    if (hasChanged && now >= this.#endedAt + pauseMs && this.isCheap) return true;
     const soonMs = Math.min(everyMs, SOON_MS);
     if (last === undefined) return now >= this.#startedAt + soonMs;
     const isOpen =
@@ -190,15 +161,12 @@ export class Checks {
   #begin(now: number, restarts: number): void {
     const { state, members } = this.#host;
     this.#number += 1;
-    const isAwaited = this.#check?.isAwaited ?? (this.#isWanted && this.isCheap);
     this.#isWanted = false;
     this.#callers.push(...this.#nextCallers.splice(0));
     const check: Check = {
       request: { term: state.currentTerm, number: this.#number, index: state.log.lastIndex },
       startedAt: now,
       restarts,
-      isAwaited,
-      costs: [],
       findings: new Map(),
       working: new Map(),
       askedAt: -Infinity,
@@ -217,7 +185,7 @@ export class Checks {
     const from = this.#settings.raft.id;
     check.askedAt = now;
     // A caller that waits for the next check must also wait for this one.
-    const isAwaited = check.isAwaited || this.#callers.length + this.#nextCallers.length > 0;
+    const isAwaited = this.#callers.length + this.#nextCallers.length > 0;
     const haste = isAwaited && { isAwaited };
     for (const to of check.working.keys())
       this.#host.send({ type: "ChecksumRequest", from, to, ...check.request, ...haste });
@@ -225,13 +193,10 @@ export class Checks {
 
   #continue(check: Check, now: number): void {
     const configuration = configurationOf(this.#host.state);
-    // The next cheap check comes soon, so this one need not wait for a member that is down.
-    if (this.isCheap)
-      for (const id of check.working.keys()) if (this.#isDown(id)) settle(check, id, ABSENT);
     if (now >= check.askedAt + this.#timeOf(1)) {
       const isDone = (id: NodeId): boolean => typeof check.findings.get(id) === "object";
       if (hasQuorum(configuration, isDone)) check.majorityAt ??= now;
-      const stuckMs = this.#timeOf(this.isCheap ? SILENT_TIMEOUTS : STUCK_TIMEOUTS);
+      const stuckMs = this.#timeOf(STUCK_TIMEOUTS);
       const allowedMs = Math.max(
         stuckMs,
         SLOW_FACTOR * ((check.majorityAt ?? Infinity) - check.startedAt),
@@ -247,46 +212,9 @@ export class Checks {
     const time = Math.max(0, Math.floor(this.#settings.clock.wallTime()));
     const verdict = verdictOf(configuration, check.findings, this.#host.last());
     const verification = { ...verdict, ...check.request, time };
-    this.#recordCosts(check.costs);
-    this.#endedAt = now;
     this.#check = undefined;
     for (const caller of this.#callers.splice(0)) caller.resolve(verification);
     this.#announce(withoutKeys(verification), now);
-  }
-
-  #recordCosts(costs: readonly CheckCost[]): void {
-    const { load, logger } = this.#settings;
-    const [{ heldMs }, wasCheap] = [CHEAP, this.isCheap];
-    // Uses the median, because a pause of one process must not end the cheap checks for a day.
-    const cost = costs.toSorted((left, right) => left.heldMs - right.heldMs)[
-      (costs.length - 1) >> 1
-    ];
-    if (cost === undefined) return;
-    // A single pause of all members must not end them either, if the state is small and the previous check was quick.
-    const wasQuick = load.graceMs === 0 && (this.cost?.heldMs ?? heldMs) < heldMs;
-    this.cost = cost;
-    if (cost.heldMs <= heldMs) return;
-    if (wasQuick) this.cost = { heldMs, workedMs: heldMs };
-    else if (this.#isSmall) this.cost = { ...cost, heldMs };
-    else if (wasCheap)
-      logger.info(
-        `no longer compares the states after commands, because that has held them for ${cost.heldMs} ms`,
-      );
-  }
-
-  get #isSmall(): boolean {
-    return (this.#settings.load.values ?? Infinity) <= CHEAP.values;
-  }
-
-  #isDown(id: NodeId): boolean {
-    const { leadership, now } = this.#host.state;
-    const heardAt = Math.max(
-      leadership?.progress.get(id)?.heardAt ?? now,
-      leadership?.startedAt ?? 0,
-    );
-    const reportedAt = this.#check?.working.get(id)?.heardAt;
-    const hasReported = reportedAt !== this.#check?.startedAt;
-    return this.#host.members.gone.has(id) || (!hasReported && now > heardAt + this.#timeOf(1));
   }
 
   /** Sends the result to all members. It is called repeatedly, for members that have missed the message or were restarted. */
@@ -301,7 +229,6 @@ export class Checks {
           from,
           to,
           verification,
-          ...(this.cost && { cost: this.cost }),
         });
   }
 

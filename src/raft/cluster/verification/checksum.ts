@@ -160,9 +160,6 @@ const REST = { usual: 9, awaited: 2 };
 /** The reason that a member reports if it had already applied later commands when the request arrived. */
 export const MISSED = "it had passed the log index of the check";
 
-/** The reason that a member reports while `Supervised.doubt` is set. */
-export const IN_DOUBT = "apply has thrown on it";
-
 /** A member's part in one check: it waits for the log index, captures its state there, and computes the checksum while later commands are applied. */
 export class Reading {
   readonly request: ChecksumRequest;
@@ -171,14 +168,12 @@ export class Reading {
   /** Whether a caller of `verify` was waiting at that time. */
   isAwaited = false;
   /** The checksum, or the reason why there is none. `undefined` until the computation has ended. */
-  result: Pick<ChecksumReport, "checksum" | "problem" | "cost"> | undefined;
+  result: Pick<ChecksumReport, "checksum" | "problem"> | undefined;
   readonly #builder = new ChecksumBuilder();
   readonly #clock: Clock;
   readonly #stateIndex: () => LogIndex;
   readonly #ending = new AbortController();
   #hasBegun = false;
-  #firstPageAt: number | undefined;
-  #restedMs = 0;
 
   constructor(request: ChecksumRequest, clock: Clock, stateIndex: () => LogIndex) {
     this.request = request;
@@ -203,10 +198,8 @@ export class Reading {
   }
 
   /** Captures the state and computes its checksum. The state machine must be idle. Resolves when `result` is set, and never rejects. */
-  async begin({ stateMachine, extension }: PartSettings, { applier }: Host): Promise<void> {
+  async begin({ stateMachine }: PartSettings, { applier }: Host): Promise<void> {
     this.#hasBegun = true;
-    if (extension.supervised?.doubt !== undefined) return this.giveUp(IN_DOUBT);
-    const startedAt = this.#clock.now();
     try {
       await applier.capture(() => this.#compute(stateMachine.records?.()));
     } catch (error) {
@@ -214,11 +207,6 @@ export class Reading {
         `it cannot read its state: ${privateText("RAFT_APPLY_FAILED", messageOf(error).slice(0, 150))}`,
       );
     }
-    if (extension.supervised === undefined) return;
-    const now = this.#clock.now();
-    const heldMs = Math.round((this.#firstPageAt ?? now) - startedAt);
-    const workedMs = Math.max(heldMs, Math.round(now - startedAt - this.#restedMs));
-    this.result = { ...this.result, cost: { heldMs, workedMs } };
   }
 
   async #compute(
@@ -234,7 +222,6 @@ export class Reading {
     const clock = this.#clock;
     let [since, index] = [clock.now(), this.#stateIndex()];
     for await (const page of pages) {
-      this.#firstPageAt ??= clock.now();
       if (this.result !== undefined) return;
       for (const record of page) this.#builder.add(record);
       const workedMs = clock.now() - since;
@@ -245,7 +232,6 @@ export class Reading {
       // The rest has a limit, because a very long `workedMs` means that the process was paused.
       if (isBusy) await pause(clock, rest * Math.min(workedMs, 10 * TURN_MS), this.#ending.signal);
       else await new Promise<void>((resolve) => clock.defer(resolve));
-      this.#restedMs += clock.now() - since - workedMs;
       since = clock.now();
     }
   }

@@ -8,8 +8,6 @@
 import { decode, encode } from "../../codec/msgpack.ts";
 import { pack, unpackChecked, namedFields } from "../../codec/rules.ts";
 import { QUARANTINE_MISMATCHES, verificationRule } from "../../codec/verification.ts";
-import { membersOf } from "../../core/membership.ts";
-import { configurationOf } from "../../core/state.ts";
 import type { LogIndex, NodeId } from "../../core/types.ts";
 import type { RaftError } from "../../errors.ts";
 import type { MetadataChange } from "../../interfaces/state-machine.ts";
@@ -21,8 +19,8 @@ import type {
 import type { Verification } from "../../interfaces/verification.ts";
 import { verificationChannel } from "../../util/diagnostics-channels.ts";
 import { trueOrFalse } from "../../util/check-options.ts";
-import { ABSENT, Checks, SILENT_TIMEOUTS } from "./checks.ts";
-import { IN_DOUBT, MISSED, Reading } from "./checksum.ts";
+import { Checks, SILENT_TIMEOUTS } from "./checks.ts";
+import { MISSED, Reading } from "./checksum.ts";
 import { currentVerification } from "../../migrations/names.ts";
 import { describeVerification, isDamaged, verdictFor } from "./verdict.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
@@ -42,8 +40,6 @@ export class Verifier implements Part {
   last: Verification | undefined;
   /** Explains why this member answers no clients, if it is in quarantine. */
   quarantine: string | undefined;
-  /** Whether members with a definition were found to differ, and have not agreed since. Either side may be the wrong one. */
-  isDisputed = false;
   readonly checks: Checks;
   readonly #settings: PartSettings;
   readonly #node: Host;
@@ -52,8 +48,6 @@ export class Verifier implements Part {
   #isOwn = false;
   /** Whether `#isOwn` is only a guess. A state in memory saves no metadata, so it is unknown whether its fault survived a restart. */
   #isAssumed = false;
-  /** The last check in which the present state of this member took part. */
-  #attended: Verification | undefined;
 
   /** `saved` is the metadata that the member has found at its start. */
   constructor(settings: PartSettings, node: Host, saved: ReadonlyMap<string, Uint8Array>) {
@@ -83,36 +77,6 @@ export class Verifier implements Part {
   /** Whether the current state of this member has differed from that of the majority. */
   get differs(): boolean {
     return this.#isOwn && this.#mismatches > 0;
-  }
-
-  /** The log index at which the present state of this member was found equal to that of a majority, or 0. It is 0 during a dispute. */
-  get agreedIndex(): LogIndex {
-    const attended = this.#attended;
-    return attended?.outcome === "equal" && !this.isDisputed ? attended.index : 0;
-  }
-
-  /**
-   * Returns a function that says whether the commands so far have been compared, or need not be. Call that after each turn: it asks the leader
-   * for a check, and gives up after `SILENT_TIMEOUTS`.
-   */
-  comparison(): () => boolean {
-    const { clock, raft, extension } = this.#settings;
-    const { state } = this.#node;
-    const index = extension.supervised?.changedAt ?? 0;
-    const outdated =
-      this.isDisputed || this.#attended?.outcome !== "equal" ? this.#attended : undefined;
-    const isAlone = membersOf(configurationOf(state)).length === 1 && !this.isDisputed;
-    const giveUpAt = clock.now() + SILENT_TIMEOUTS * raft.electionTimeoutMs;
-    let [isOver, askAt] = [index === 0 || isAlone, -Infinity];
-    return () => {
-      isOver ||= this.#attended !== outdated && (this.#attended?.index ?? 0) >= index;
-      // A member with mismatches is compared after a restart, whatever that costs.
-      isOver ||= state.now >= giveUpAt || (!this.checks.isCheap && this.#mismatches === 0);
-      if (isOver || state.leader === undefined || state.now < askAt) return isOver;
-      askAt = state.now + raft.heartbeatIntervalMs / 2;
-      this.#askForCheck(state.leader, state.currentTerm, "if cheap");
-      return false;
-    };
   }
 
   /** The metadata entry for the next flush. It also replaces that of another member, which a restored state can have. */
@@ -161,7 +125,6 @@ export class Verifier implements Part {
 
   /** Records that the last result no longer applies to this member's state. */
   onReplaced(): void {
-    this.#attended = undefined;
     if (this.last !== undefined) this.#adopt(this.last, false);
   }
 
@@ -192,20 +155,16 @@ export class Verifier implements Part {
 
   #report({ request, progress, result }: Reading): void {
     const { from: to, to: from, term, number } = request;
-    const { checksum, problem, cost } = result ?? {};
-    const found = { progress, checksum, problem, ...(cost && { cost }) };
-    this.#send({ type: "ChecksumReport", from, to, term, number, ...found });
+    const { checksum, problem } = result ?? {};
+    this.#send({ type: "ChecksumReport", from, to, term, number, progress, checksum, problem });
   }
 
-  #onVerdict({ verification, cost, from: leader }: VerdictMessage): void {
+  #onVerdict({ verification, from: leader }: VerdictMessage): void {
     const { id } = this.#settings.raft;
-    const { reason } = verdictFor(id, verification) ?? {};
     if (this.last === undefined || isAfter(verification, this.last)) {
       const { request, result } = this.#reading ?? {};
       const isAsked = request?.term === verification.term && request.number === verification.number;
       const isRead = result?.checksum !== undefined && isAsked;
-      if (isAsked && reason === result?.problem && reason !== MISSED) this.#attended = verification;
-      this.checks.cost = cost;
       // A damaged state is wrong whatever the majority has, so the member repairs it without an operator.
       if (isRead && isDamaged(result.checksum)) this.#node.damage.onFound("some records");
       // Without a majority, a check repeats the earlier mismatches, and says nothing about the present state.
@@ -220,23 +179,14 @@ export class Verifier implements Part {
       for (const peer of this.#node.state.leadership?.progress.keys() ?? [])
         if ((verdictFor(peer, verification)?.mismatches ?? 0) > 0)
           this.#node.report({ type: "eligibility", peer, isIneligible: true });
-      if (!isAsked) this.#makeUpFor(reason, leader, verification.term);
       if (!isFirst) return;
-    } else this.#makeUpFor(reason, leader, verification.term);
+    }
     if (this.#mismatches > 0 && (!this.#isOwn || this.#isAssumed))
-      this.#askForCheck(leader, verification.term, "always");
+      this.#askForCheck(leader, verification.term);
   }
 
-  /** Asks for a check if this member has missed the last one. Otherwise no check would follow until the next command. */
-  #makeUpFor(reason: string | undefined, leader: NodeId, term: number): void {
-    if (reason !== ABSENT && reason !== IN_DOUBT && reason !== MISSED) return;
-    if (this.checks.isCheap && this.#settings.extension.supervised?.doubt === undefined)
-      this.#askForCheck(leader, term, "if cheap");
-  }
-
-  #askForCheck(to: NodeId, term: number, when: "always" | "if cheap"): void {
-    const progress = when === "always" ? 0 : 1;
-    const nothing = { number: 0, progress, checksum: undefined, problem: undefined };
+  #askForCheck(to: NodeId, term: number): void {
+    const nothing = { number: 0, progress: 0, checksum: undefined, problem: undefined };
     this.#send({ type: "ChecksumReport", from: this.#settings.raft.id, to, term, ...nothing });
   }
 
@@ -271,22 +221,13 @@ export class Verifier implements Part {
     const isPast = this.#reading === undefined || isAfter(verification, this.#reading.request);
     const minutes = Math.max(0, Math.round((clock.wallTime() - time) / 60_000));
     const when = isPast ? `the last check, ${minutes} min ago, found that ` : "";
-    const isSupervised = this.#settings.extension.supervised !== undefined;
-    const isRoutine =
-      isSupervised && level !== "error" && outcome === (this.last?.outcome ?? "equal");
-    const hasSuspect = verification.members.some(
-      (each) => each.mismatches > 0 || each.reason === IN_DOUBT,
-    );
-    if (level === "error" || hasSuspect) this.isDisputed = isSupervised;
-    else if (outcome === "equal") this.isDisputed = false;
-    if (verification !== this.last && !isRoutine)
-      logger[level](when + describeVerification(verification));
+    if (verification !== this.last) logger[level](when + describeVerification(verification));
     this.last = verification;
     this.#isOwn = isOwn;
     const before = this.quarantine;
     const isQuarantined = isOwn && this.#mismatches >= QUARANTINE_MISMATCHES;
     this.quarantine = isQuarantined
-      ? `${name} answers no clients, because its state differs from that of the majority: ${isSupervised ? waysOut(name) : `run "quorate repair ${name}"`}`
+      ? `${name} answers no clients, because its state differs from that of the majority: run "quorate repair ${name}"`
       : undefined;
     if (this.quarantine !== undefined) logger.error(this.quarantine);
     else if (before !== undefined) logger.info(`${name} answers clients again`);
@@ -300,14 +241,6 @@ export class Verifier implements Part {
     if (message.to === this.#settings.raft.id) this.#receive(message);
     else this.#settings.transport.send(message);
   }
-}
-
-/** Returns the advice for a quarantine. The repair comes first, because a restart with other code would apply the agreed commands again. */
-function waysOut(name: string): string {
-  return (
-    `if the majority is right, run "quorate repair ${name}". If ${name} is right, run "quorate repair OTHER --from ${name}" for each other member. ` +
-    "Only after its repair, give a member the right code"
-  );
 }
 
 type Numbered = Pick<Verification, "term" | "number">;

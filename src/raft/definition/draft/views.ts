@@ -80,6 +80,13 @@ export class Views {
   }
 }
 
+/** Returns a function for a read that passes the real state to `select`. Any other value is returned as it is. */
+export function withBareState(select: unknown): unknown {
+  if (typeof select !== "function") return select;
+  return (view: object, info: unknown): unknown =>
+    select(Reflect.get(view, STANDS_FOR) ?? view, info);
+}
+
 class ReadBacking implements Backing {
   /** It can also be a `Set`, whose collection calls only the methods that both have. */
   readonly source: Map<unknown, unknown>;

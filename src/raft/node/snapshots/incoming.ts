@@ -311,7 +311,6 @@ class LostState {
   #hasReceivedChunk = false;
   /** Number of requests so far. */
   #asked = 0;
-  #maxRequests = 0;
   /** When each other member has last asked for a state, because it has lost its own. */
   readonly #lostAt = new Map<NodeId, number>();
 
@@ -329,14 +328,9 @@ class LostState {
   /**
    * Resolves when a state at `minIndex` or later is staged in the storage, or with `undefined` after `stop`. Rejects with `RAFT_CORRUPT` if
    * no other member has such a state or can still reach it. If `sources` is given, asks only those members, and resolves with `undefined`
-   * if none of them sends its state after that many `requests`.
+   * if none of them sends its state after several requests.
    */
-  receive(
-    minIndex: LogIndex,
-    sources?: Sources,
-    requests: number = MAX_REQUESTS_OF_REPAIR,
-  ): Promise<ReceivedState | undefined> {
-    this.#maxRequests = requests;
+  receive(minIndex: LogIndex, sources?: Sources): Promise<ReceivedState | undefined> {
     this.#sources = sources;
     this.#asked = 0;
     this.#hasReceivedChunk = false;
@@ -377,7 +371,11 @@ class LostState {
   /** Asks the next member, unless the last one is sending its state. */
   #ask(): void {
     const { clock, logger, raft } = this.#settings;
-    if (this.#sources !== undefined && this.#asked >= this.#maxRequests && !this.#hasReceivedChunk)
+    if (
+      this.#sources !== undefined &&
+      this.#asked >= MAX_REQUESTS_OF_REPAIR &&
+      !this.#hasReceivedChunk
+    )
       return this.#end(undefined);
     const others = this.#sources === undefined ? this.#othersIn() : [...this.#sources.keys()];
     const timeoutMs = TIMEOUT_FACTOR * raft.electionTimeoutMs;

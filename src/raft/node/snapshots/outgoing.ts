@@ -29,8 +29,8 @@ import type { Timer } from "../../interfaces/clock.ts";
 import { atLimit } from "../../util/bounds.ts";
 import type { Settings } from "../options.ts";
 import type { SnapshotHost } from "./host.ts";
-import { storedChunks, type StoredSnapshots } from "./stored.ts";
-import { logBytesOf, snapshotId } from "../../cluster/first-snapshot.ts";
+import type { StoredSnapshots } from "./stored.ts";
+import { snapshotId } from "../../cluster/first-snapshot.ts";
 import { snapshotChunks, type SnapshotTaker } from "./taker.ts";
 
 /** Compaction keeps the entries that a follower needs after a snapshot, until the log has grown by this many times the snapshot's size. */
@@ -116,24 +116,10 @@ export class Outgoing {
     const { state, damage } = this.#node;
     const retryAt = this.#failedAt + DAMAGED_PAUSE * state.options.electionTimeoutMs;
     if (damage.isFound && state.now < retryAt) return;
-    for (const transfer of this.#transfers.values()) {
-      if (transfer.sender !== undefined || transfer.isPostponed) continue;
-      if (!this.#isUnsendable) this.#capture(transfer, this.#describe());
-      else if (transfer.request !== undefined && this.#source.stored.isSaved(0)) {
-        const { id, lastIncluded } = state.snapshot;
-        // Uses a new id, because a receiver treats chunks with the same id as one transfer.
-        const own = snapshotId(lastIncluded.index, this.#settings, logBytesOf(id));
-        this.#capture(transfer, { ...state.snapshot, id: own }, id);
-      }
-    }
-  }
-
-  /**
-   * Whether the state of a definition is in doubt, or a snapshot would change it. A follower then gets the stored snapshot, and applies the
-   * log after it with its own code.
-   */
-  get #isUnsendable(): boolean {
-    return this.#settings.extension.supervised?.snapshotObstacle !== undefined;
+    if (this.#settings.extension.supervised?.isUnconfirmed === true) return;
+    for (const transfer of this.#transfers.values())
+      if (transfer.sender === undefined && !transfer.isPostponed)
+        this.#capture(transfer, this.#describe());
   }
 
   onChunkResponse(message: SnapshotChunkResponse): void {
@@ -199,13 +185,11 @@ export class Outgoing {
     this.#transfers.set(peer, transfer);
     former?.sender?.end(false);
     // A member whose state is lost or wrong has nothing to send.
-    const { isWrong, suspension } = this.#node.availability;
-    const sendsStored = request !== undefined && this.#isUnsendable && !isWrong;
-    const isWithheld = suspension !== undefined && !isChosen && !sendsStored;
+    const isWithheld = this.#node.availability.suspension !== undefined && !isChosen;
     if (!isPostponed && (this.#source.waitingFor !== undefined || isWithheld)) this.#end(transfer);
   }
 
-  #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined, storedId?: string): void {
+  #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined): void {
     if (snapshot === undefined) return this.#end(transfer);
     const { peer, term, request } = transfer;
     const { files: own } = this.#settings.extension;
@@ -213,7 +197,7 @@ export class Outgoing {
     // A damaged member sends records, which have their own checksums. In files, a compaction may have hidden the damage.
     const files = mayUseFiles && !this.#node.damage.isFound && own?.isLarge ? own : undefined;
     const onEnd = (delivered: boolean): void => this.#onEnd(transfer, delivered);
-    const addressed = { peer, term, snapshot, files, storedId, onEnd };
+    const addressed = { peer, term, snapshot, files, onEnd };
     const sender = new SnapshotSender(this.#settings, this.#node, addressed);
     transfer.sender = sender;
     sender.expectedBytes = this.#settings.storage.snapshotBytes?.(this.#source.stored.current) ?? 0;
@@ -264,8 +248,6 @@ interface Addressed {
   readonly snapshot: SnapshotMeta;
   /** If set, these files are sent instead of a snapshot of the state machine. */
   readonly files: StateFiles | undefined;
-  /** If set, the stored snapshot with this id is sent instead. */
-  readonly storedId: string | undefined;
   /** Called once, when the member has everything or the sender has given up. */
   readonly onEnd: (delivered: boolean) => void;
 }
@@ -328,10 +310,8 @@ class SnapshotSender {
     this.#timeoutMs = settings.raft.electionTimeoutMs;
     const { stateMachine, bounds } = settings;
     this.#pieceBytes = bounds.pieceBytes;
-    const { files, storedId } = addressed;
-    let source: Pick<typeof stateMachine, "snapshot"> = stateMachine;
-    if (files !== undefined) source = { snapshot: () => this.#read(files) };
-    else if (storedId !== undefined) source = { snapshot: () => this.#readStored(storedId) };
+    const { files } = addressed;
+    const source = files === undefined ? stateMachine : { snapshot: () => this.#read(files) };
     const wish = { isWanted: () => !this.#ended, abandon: () => this.end(false) };
     this.#chunks = snapshotChunks(source, this.index, wish, bounds.chunkBytes);
     node.track(node.applier.capture(() => this.#fillWindow(), files !== undefined));
@@ -380,16 +360,6 @@ class SnapshotSender {
         this.#settings.logger.warn(`cannot send the files of its state: ${messageOf(error)}`);
       this.needsRecords = true;
       this.end(false);
-    }
-  }
-
-  /** Reads a stored snapshot. Gives up if a later one replaces it, because a deleted chunk would look like the end. */
-  async *#readStored(id: string): AsyncGenerator<Uint8Array> {
-    const isReplaced = (): boolean => this.#node.state.snapshot.id !== id;
-    try {
-      yield* storedChunks(this.#settings.storage, id);
-    } finally {
-      if (isReplaced()) this.end(false);
     }
   }
 

@@ -6,7 +6,7 @@
 
 import type { Input } from "../../core/ready.ts";
 import type { Entry, LogIndex } from "../../core/types.ts";
-import { isRaftError, Unserializable } from "../../errors.ts";
+import { isRaftError } from "../../errors.ts";
 import type { DurableState, StateMachine } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";
 import { snapshotId } from "../../cluster/first-snapshot.ts";
@@ -22,9 +22,6 @@ import { inChunks } from "../../interfaces/storage.ts";
  * at most a fifth of all written bytes (thesis 5.1.2, expansion factor).
  */
 const EXPANSION_FACTOR = 4;
-
-/** While members differ, the limits are this many times as high. Until the next snapshot, a restart with the right code heals a member. */
-const DISPUTE_FACTOR = 8;
 
 /**
  * Each flush of a durable state is due at a random fraction of the limits, between this value and 1. If all members flushed at the same
@@ -44,12 +41,6 @@ const URGENT_SNAPSHOT_MS = 5000;
 /** A snapshot that the state machine asks for waits this many times as long as the last one took. */
 const REST = 10;
 
-/** The snapshots after comparisons write at most this many bytes per millisecond, which is 1.4 GB a day. */
-const AGREED_BYTES_PER_MS = 16;
-
-/** A member that has had no leader for this many election timeouts stops waiting for its turn. */
-const LEADERLESS_TIMEOUTS = 4;
-
 type SnapshotTaken = Extract<Input, { readonly type: "snapshotTaken" }>;
 
 /** A snapshot in progress. */
@@ -64,7 +55,7 @@ interface Taking {
  *
  * Ends early when `isWanted` returns false, so the caller must check that before it uses a chunk. An
  * error of the state machine becomes `RAFT_APPLY_FAILED`, or is ignored if the snapshot is no longer wanted. If the snapshot
- * would change a value or meets damage, `abandon` must make it unwanted.
+ * meets damage, `abandon` must make it unwanted.
  */
 export function snapshotChunks(
   machine: Pick<StateMachine, "snapshot" | "durable">,
@@ -80,7 +71,7 @@ export function snapshotChunks(
       }
     } catch (cause) {
       const isDamage = isRaftError(cause, "RAFT_CORRUPT") && machine.durable?.damage?.();
-      if (cause instanceof Unserializable || isDamage) abandon();
+      if (isDamage) abandon();
       if (isWanted())
         throw applyError(`the state machine cannot take a snapshot at ${index}`, cause);
     }
@@ -124,8 +115,6 @@ export class SnapshotTaker {
   #endedAt: number;
   #lackedRoom = false;
   #tookMs = 0;
-  /** The time and the size of the log when the next snapshot first waited for its turn, and the last time with a leader. */
-  #waiting: { readonly since: number; readonly logBytes: number; ledAt: number } | undefined;
 
   constructor(settings: Settings, node: SnapshotHost) {
     this.#settings = settings;
@@ -146,7 +135,6 @@ export class SnapshotTaker {
   onRestored(index: LogIndex): void {
     this.#marks.restart(index);
     this.#taken = this.#marks.end;
-    this.#waiting = undefined;
   }
 
   /**
@@ -190,23 +178,8 @@ export class SnapshotTaker {
     // A durable state can be ahead of these entries after a restart. A new member has no cluster to name in a snapshot yet.
     const isPossible =
       last.index >= Math.max(1, stateIndex) && this.#taking === undefined && this.#isPossible();
-    const isUrgent = isPossible && this.#isUrgent();
-    const isDue = isPossible && !isUrgent && (this.#isPeriodic() || this.#isAgreed());
-    return this.#hasTurn(isDue) || isUrgent ? this.#take(last, compactTo(this.#cut())) : undefined;
-  }
-
-  /** Whether a snapshot is due and may start now. A long one waits for its turn, but only up to the limits here, whatever the leader does. */
-  #hasTurn(isDue: boolean): boolean {
-    const { extension, bounds, raft } = this.#settings;
-    if (extension.supervised?.waitsForTurn(isDue) !== true) return isDue;
-    const [{ now, leader }, { logBytes }] = [this.#node.state, this];
-    const waiting = (this.#waiting ??= { since: now, logBytes, ledAt: now });
-    if (leader !== undefined) waiting.ledAt = now;
-    return (
-      now >= waiting.ledAt + LEADERLESS_TIMEOUTS * raft.electionTimeoutMs ||
-      atLimit("turnWaitMs", now >= waiting.since + bounds.turnWaitMs) ||
-      atLimit("turnWaitBytes", logBytes >= waiting.logBytes + bounds.turnWaitBytes)
-    );
+    const isDue = isPossible && (this.#isUrgent() || this.#isPeriodic());
+    return isDue ? this.#take(last, compactTo(this.#cut())) : undefined;
   }
 
   /**
@@ -215,8 +188,8 @@ export class SnapshotTaker {
   #cut(): LogIndex {
     const { space } = this.#node.parts;
     const { supervised } = this.#settings.extension;
-    // A definition always drops the first entry, so that a new member gets a snapshot and does not replay old commands.
-    const usual = Math.max(this.#marks.cut(), supervised ? supervised.snapshotThrough || 1 : 0);
+    // A new member may lack the versions before the last switch, so it must get a snapshot instead of their entries.
+    const usual = Math.max(this.#marks.cut(), supervised?.snapshotThrough ?? 0);
     if (!space.isMeasured) return usual;
     return Math.max(usual, Math.min(this.#marks.within(space.logBytes), space.slowestIndex));
   }
@@ -261,10 +234,10 @@ export class SnapshotTaker {
     // Returns early without new entries, because each turn calls this, even one that only answers reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    return this.#settings.extension.supervised?.snapshotObstacle === undefined;
+    return this.#settings.extension.supervised?.isUnconfirmed !== true;
   }
 
-  /** Whether a snapshot is due that waits for no other member: it is forced, the disk is short, or the state machine asks for it. */
+  /** Whether a snapshot is due whatever the size of the log: it is forced, the disk is short, or the state machine asks for it. */
   #isUrgent(): boolean {
     const { index } = this.#taken;
     if (this.isForced || this.#savesSpace(this.#marks.end.index - index)) return true;
@@ -272,23 +245,12 @@ export class SnapshotTaker {
     return snapshotThrough > index && this.#ageMs >= REST * this.#tookMs;
   }
 
-  /** Whether the members of a definition have agreed on a newer state. Saving it keeps a restart with other code from replaying those commands. */
-  #isAgreed(): boolean {
-    const { supervised } = this.#settings.extension;
-    if (supervised === undefined) return false;
-    const { index } = this.#taken;
-    const agreed = Math.min(this.#node.parts.verifier.agreedIndex, supervised.changedAt);
-    if (agreed <= index || supervised.unsureThrough > index) return false;
-    return this.#ageMs >= Math.max(REST * this.#tookMs, this.#size / AGREED_BYTES_PER_MS);
-  }
-
   #isPeriodic(): boolean {
     const { snapshot, stateMachine, bounds } = this.#settings;
     const entries = this.#marks.end.index - this.#taken.index;
     const bytes = this.#commandBytes;
     const { durable } = stateMachine;
-    const factor = this.#node.parts.verifier.isDisputed ? DISPUTE_FACTOR : 1;
-    const share = durable === undefined ? factor : this.#flushShare;
+    const share = durable === undefined ? 1 : this.#flushShare;
     const isLong =
       atLimit("everyEntries", entries >= share * snapshot.everyEntries) ||
       atLimit("everyBytes", bytes >= share * snapshot.everyBytes);
@@ -308,7 +270,6 @@ export class SnapshotTaker {
   ): Promise<SnapshotTaken | undefined> {
     const [former, wasForced] = [this.#taken, this.isForced];
     this.#taken = this.#marks.end;
-    this.#waiting = undefined;
     this.#lackedRoom = false;
     this.isForced = false;
     const { stateMachine, storage, clock } = this.#settings;

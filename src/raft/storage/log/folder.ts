@@ -3,7 +3,7 @@
  * real file system by one with faults.
  */
 
-import type { ScratchFile } from "../../interfaces/storage.ts";
+import type { WatermarkFile } from "../../interfaces/storage.ts";
 
 /** An open file. */
 export interface LogFile {
@@ -41,8 +41,8 @@ export interface LogFolder {
   sync(): Promise<void>;
   /** Measures the disk space. Missing if the files are not on a disk. */
   readonly gauge?: DiskGauge;
-  /** Implements `Storage.openScratch`. @internal */
-  openScratch?(): ScratchFile | undefined;
+  /** Implements `Storage.watermark`. @internal */
+  watermark?(): WatermarkFile | undefined;
   /** Unlocks the folder. Calls after the first have no effect. */
   close(): Promise<void>;
 }

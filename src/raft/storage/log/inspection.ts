@@ -109,6 +109,23 @@ export class LogInspection {
     }
   }
 
+  /** Yields the chunks of the snapshot. */
+  async *chunks(): AsyncGenerator<Uint8Array> {
+    const [folder, { snapshot }] = [this.#folder, this.state];
+    const snapshots = new Snapshots({
+      folder,
+      storageId: this.header.storageId,
+      later: async () => {},
+    });
+    try {
+      await snapshots.open(snapshot, await folder.list());
+      for (let chunk = 0; chunk < snapshot.chunks; chunk += 1)
+        yield (await snapshots.read(snapshot.meta.id, chunk)) as Uint8Array;
+    } finally {
+      await snapshots.close();
+    }
+  }
+
   #onRecord({ changes }: FoundRecord): void {
     const hasLost = this.damage.length > 0;
     this.records += 1;

@@ -8,7 +8,7 @@ import {
   type DiskUsage,
   type EntryRange,
   type OpenedStorage,
-  type ScratchFile,
+  type WatermarkFile,
   type Storage,
   type StorageIdentity,
 } from "../../interfaces/storage.ts";
@@ -118,12 +118,8 @@ export class LogStorage implements Storage {
     await this.#usable().writer.add({ bootstrap });
   }
 
-  openScratch(): ScratchFile | undefined {
-    try {
-      return this.#folder.openScratch?.();
-    } catch (error) {
-      throw storageFailure(error, "cannot open the watermark");
-    }
+  watermark(): WatermarkFile | undefined {
+    return this.#folder.watermark?.();
   }
 
   close(): Promise<void> {

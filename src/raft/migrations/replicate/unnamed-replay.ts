@@ -2,116 +2,79 @@
  * Replays the entries that the preview's `replicate` has written, under the preview's rules and with its results.
  *
  * The bytes of an entry do not tell who wrote it, so the header does. It has the field `unnamed` from the preview's first entry or snapshot on.
- * Each current leader logs a decision `lead` before it takes commands, and the first one removes the field. Until then, the names of the
+ * Each later leader logs a decision `lead` before it takes commands, and the first one removes the field. Until then, the names of the
  * commands come from the code, because the log has none.
  */
 
-import { isPromise } from "node:util/types";
-import { RaftError } from "../errors.ts";
-import type { Logger } from "../interfaces/logger.ts";
-import type { AppliedCommand } from "../interfaces/state-machine.ts";
-import { isObject } from "../util/check-options.ts";
-import { isRefusal } from "../util/refusal.ts";
+import { describeThrown } from "../../definition/commands.ts";
+import type { CommandInfo, Outline, Version } from "../../definition/definition.ts";
+import { fieldsOf } from "../../definition/definition.ts";
+import { bufferOf } from "../../definition/entries.ts";
+import type { Header, Machine } from "../../definition/machine.ts";
+import { observed, readable } from "../../definition/runner.ts";
+import { copyOf, fromText, kindOf } from "../../definition/values.ts";
+import { RaftError } from "../../errors.ts";
+import type { AppliedCommand } from "../../interfaces/state-machine.ts";
+import { isObject } from "../../util/check-options.ts";
+import { isRefusal } from "../../util/refusal.ts";
+import { oldResultLine } from "./command-replay.ts";
+import { OLD_FORMAT } from "./old-snapshots.ts";
+import type { OldState } from "./old-state.ts";
 import { APPLY, commandIn, lacksApply, linesIn, NO_EXCEPTIONS } from "./unnamed-formats.ts";
-import { textOf, UNNAMED_SNAPSHOT, withFirstLine } from "./unnamed-formats.ts";
+import { UNNAMED_SNAPSHOT } from "./unnamed-formats.ts";
 import type { Decision, Exceptions, Unnamed } from "./unnamed-formats.ts";
 
-interface Outline {
-  version: number;
-  fields: readonly string[];
-  names: readonly string[];
-}
-
-interface Header extends Outline {
-  changedAt: number;
-  indexOffset: number;
-  unnamed?: Unnamed;
-}
-
-type Info = Readonly<Record<"index" | "term" | "time" | "version", number>>;
-
-interface Version {
-  readonly name: string;
-  readonly initial: object;
-  readonly commands: ReadonlyMap<
-    string,
-    { run(state: object, input: unknown, info: Info): unknown }
-  >;
-  readonly upgrade?: ((state: never, info: Info) => unknown) | undefined;
-}
-
-/** The part of the current state machine that the replay uses. */
-export interface CurrentMachine {
-  readonly versions: ReadonlyMap<number, Version>;
-  readonly header: Header;
-  readonly state: {
-    value: object;
-    readonly busy: Promise<void> | undefined;
-    readonly host: { readonly logger: Logger } | undefined;
-    snapshot(header: unknown): AsyncIterable<Uint8Array>;
-    restore(chunks: AsyncIterable<Uint8Array>, check: () => void): Promise<unknown>;
-  };
-  snapshotThrough: number;
-  readonly onVersion: ((outline: Outline) => void) | undefined;
-  /** Throws `RAFT_FORMAT_VERSION` if the code lacks the version. */
-  assertFits(outline: Outline): void;
-  apply(entries: readonly AppliedCommand[], results?: string[]): string[] | Promise<string[]>;
-  restore(chunks: AsyncIterable<Uint8Array>): Promise<void>;
-}
-
-/** The encodings of values and results, which are the same in the preview. They belong to a higher layer. */
-export interface Encodings {
-  fromText(this: void, text: string, origin: "trusted" | "logged"): unknown;
-  copyOf(this: void, name: string, value: unknown): unknown;
-  kindOf(this: void, value: object): string;
-  resultLine(this: void, result: unknown): string;
-  describeThrown(this: void, error: unknown): string;
-}
-
-/** The format of a snapshot in 0.4.0, into which that of the preview is converted. */
-const NAMED_SNAPSHOT = "state 3";
+type UnnamedHeader = Header & { unnamed?: Unnamed };
 
 /** Maximum number of characters of the results in a batch. */
 const MAX_BATCH_RESULTS = 2 ** 20;
 
-/** Takes the calls of `apply` and `restore`, and passes on all that has the current format. */
 export class UnnamedReplay {
-  readonly #machine: CurrentMachine;
-  readonly #encodings: Encodings;
+  readonly #machine: Machine;
+  readonly #state: OldState;
 
-  constructor(machine: CurrentMachine, encodings: Encodings) {
+  constructor(machine: Machine, state: OldState) {
     this.#machine = machine;
-    this.#encodings = encodings;
+    this.#state = state;
   }
 
-  apply(entries: readonly AppliedCommand[]): string[] | Promise<string[]> {
-    const { unnamed, version } = this.#machine.header;
-    const isOld = unnamed !== undefined || (version === 0 && entries.some(isUnnamedBegin));
-    return isOld ? this.#replay(entries) : this.#machine.apply(entries);
+  /** Resolves with the result of an entry, or with `undefined` if a later build has written it. */
+  async apply(entry: AppliedCommand): Promise<string | undefined> {
+    const { unnamed, version } = this.#header;
+    const text = bufferOf(entry.payload).toString();
+    if (unnamed === undefined && !(version === 0 && isUnnamedBegin(text))) return undefined;
+    if (text.startsWith('={"type":"lead"')) return void this.#end(entry);
+    if (!text.startsWith("=")) return this.#applyCommands(text, entry);
+    await this.#decide(text.slice(1), entry);
+    return "";
   }
 
-  async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
-    await this.#machine.restore(withFirstLine(chunks, (line) => this.#currentLine(line)));
-    if (this.#machine.header.unnamed !== undefined) this.#fitFields(this.#definition.initial);
+  onRestored(): void {
+    if (this.#header.unnamed !== undefined) this.#fitFields(this.#definition.initial);
+  }
+
+  get #header(): UnnamedHeader {
+    return this.#machine.header;
   }
 
   get #definition(): Version {
-    return this.#known(this.#machine.header.version);
+    return this.#machine.known(this.#machine.header.version);
   }
 
   get #unnamed(): Unnamed {
-    return (this.#machine.header.unnamed ??= {
+    return (this.#header.unnamed ??= {
       logged: [],
       provisional: [],
       exceptions: NO_EXCEPTIONS,
     });
   }
 
-  #currentLine(line: string): string {
+  /** Converts the first line of a snapshot to the format of 0.4.0. */
+  currentLine(line: string): string {
     const isOld = line.startsWith(`["${UNNAMED_SNAPSHOT}",`);
-    if (!isOld && !(line.startsWith(`["${NAMED_SNAPSHOT}",`) && line.includes('"unnamed":{')))
+    if (!isOld && !(line.startsWith(`["${OLD_FORMAT}",`) && line.includes('"unnamed":{')))
       return line;
-    const [, header] = JSON.parse(line) as [string, Header & Unnamed];
+    const [, header] = JSON.parse(line) as [string, UnnamedHeader & Unnamed];
     const { version, changedAt, indexOffset, logged, provisional, exceptions } = header;
     const unnamed = header.unnamed ?? { logged, provisional, exceptions };
     const outline = version > 0 ? { ...this.#outline(version, unnamed), unnamed } : undefined;
@@ -122,24 +85,7 @@ export class UnnamedReplay {
       leader: { id: "", term: 0 },
       exceptions: NO_EXCEPTIONS,
     };
-    return JSON.stringify([NAMED_SNAPSHOT, current]);
-  }
-
-  async #replay(entries: readonly AppliedCommand[]): Promise<string[]> {
-    const machine = this.#machine;
-    const results: string[] = [];
-    for (const entry of entries) {
-      while (machine.state.busy !== undefined) await machine.state.busy;
-      const text = textOf(entry.payload);
-      if (text.startsWith('={"type":"lead"')) {
-        this.#end(entry);
-        break;
-      }
-      if (text.startsWith("=")) await this.#decide(text.slice(1), entry);
-      results.push(text.startsWith("=") ? "" : this.#applyCommands(text, entry));
-    }
-    // It goes on after the entries that have a result, and tells reads that the state has changed.
-    return await machine.apply(entries, results);
+    return JSON.stringify([OLD_FORMAT, current]);
   }
 
   #end({ index }: AppliedCommand): void {
@@ -149,7 +95,7 @@ export class UnnamedReplay {
       machine.state.host?.logger.warn(
         `the command apply has thrown at command ${first}, and the former build has stopped before it confirmed that. The changes before the exception stay`,
       );
-    delete machine.header.unnamed;
+    delete this.#header.unnamed;
     // Ask for a snapshot, so that no later code has to run these commands.
     machine.snapshotThrough = index;
     machine.onVersion?.(machine.header);
@@ -171,7 +117,6 @@ export class UnnamedReplay {
   }
 
   #applyCommand(line: string, entry: AppliedCommand): string {
-    const { fromText, resultLine } = this.#encodings;
     const { header, state } = this.#machine;
     const { version, json } = commandIn(line);
     let command: unknown;
@@ -190,21 +135,21 @@ export class UnnamedReplay {
     const apply = commands.get(APPLY);
     if (apply === undefined) throw lacksApply(name, version);
     try {
-      return resultLine(observed(apply.run(state.value, command, this.#infoOf(entry))));
+      return oldResultLine(observed(apply.run(state.value, command, this.#infoOf(entry))));
     } catch (thrown) {
-      const error = this.#readable(thrown);
-      if (isRefusal(error)) return resultLine(error);
+      const error = readable(thrown);
+      if (isRefusal(error)) return oldResultLine(error);
       this.#countException(entry);
-      return errorLine("RAFT_APPLY_FAILED", "unknown", this.#encodings.describeThrown(error));
+      return errorLine("RAFT_APPLY_FAILED", "unknown", describeThrown(error));
     } finally {
-      this.#thaw();
+      this.#state.thawRoot();
     }
   }
 
   async #decide(text: string, entry: AppliedCommand): Promise<void> {
     const { header, state } = this.#machine;
     const unnamed = this.#unnamed;
-    const decision = this.#encodings.fromText(text, "trusted") as Decision;
+    const decision = fromText(text, "trusted") as Decision;
     if ("after" in decision && decision.after !== header.changedAt) return;
     if (decision.type === "fields") {
       for (const [name, value] of decision.values)
@@ -233,32 +178,30 @@ export class UnnamedReplay {
     const { header, state } = this.#machine;
     const { version, initial } = next;
     if (version !== header.version + 1) return;
-    const { upgrade } = this.#known(version);
-    const { kindOf } = this.#encodings;
+    const { upgrade } = this.#machine.known(version);
     this.#fitFields({});
-    const before = upgrade === undefined ? undefined : await Array.fromAsync(state.snapshot({}));
+    const before = upgrade === undefined ? undefined : await this.#state.saved();
     try {
       const returned = upgrade?.(state.value as never, { ...this.#infoOf(entry), version });
       const value = observed(returned) === undefined ? state.value : returned;
       const isWhole =
         isObject(value) &&
         kindOf(value) === kindOf(initial) &&
-        (value === state.value ||
-          this.#fieldsOf(initial).every((name) => Object.hasOwn(value, name)));
+        (value === state.value || fieldsOf(initial).every((name) => Object.hasOwn(value, name)));
       if (!isWhole) throw new TypeError("upgrade must return the whole new state");
       this.#enter(next, value);
     } catch {
       this.#countException(entry);
-      if (before !== undefined) await state.restore(streamOf(before), () => undefined);
+      await before?.();
     }
   }
 
   #enter({ version, initial }: { version: number; initial: object }, value: object): void {
-    this.#known(version);
+    this.#machine.known(version);
     this.#machine.state.value = value;
-    this.#thaw();
-    this.#machine.header.version = version;
-    Object.assign(this.#unnamed, { logged: this.#fieldsOf(initial), provisional: [] });
+    this.#state.thawRoot();
+    Object.assign(this.#header, { version });
+    Object.assign(this.#unnamed, { logged: fieldsOf(initial), provisional: [] });
     this.#addMissing(initial, this.#unnamed.logged);
   }
 
@@ -267,40 +210,28 @@ export class UnnamedReplay {
     const { header, state } = this.#machine;
     const unnamed = this.#unnamed;
     Object.assign(header, this.#outline(header.version, unnamed));
-    if (this.#encodings.kindOf(state.value) !== "Object") return;
+    if (kindOf(state.value) !== "Object") return;
     const kept = unnamed.provisional.filter((name) => Object.hasOwn(initial, name));
     for (const name of unnamed.provisional)
       if (!kept.includes(name)) Reflect.deleteProperty(state.value, name);
-    const unlogged = this.#fieldsOf(initial).filter((name) => !unnamed.logged.includes(name));
+    const unlogged = fieldsOf(initial).filter((name) => !unnamed.logged.includes(name));
     unnamed.provisional = [...new Set([...kept, ...this.#addMissing(initial, unlogged)])];
   }
 
   #addMissing(initial: object, names: readonly string[]): string[] {
     const { value } = this.#machine.state;
     const missing = names.filter((name) => !Object.hasOwn(value, name));
-    for (const name of missing)
-      setField(value, name, this.#encodings.copyOf(name, Reflect.get(initial, name)));
+    for (const name of missing) setField(value, name, copyOf(name, Reflect.get(initial, name)));
     return missing;
   }
 
   #outline(version: number, { logged }: Unnamed): Outline {
-    const { initial, commands } = this.#known(version);
-    const fields = [...new Set([...logged, ...this.#fieldsOf(initial)])];
+    const { initial, commands } = this.#machine.known(version);
+    const fields = [...new Set([...logged, ...fieldsOf(initial)])];
     return { version, fields, names: [...commands.keys()] };
   }
 
-  /** Returns the definition of a version. Throws `RAFT_FORMAT_VERSION`. */
-  #known(version: number): Version {
-    const machine = this.#machine;
-    if (!machine.versions.has(version)) machine.assertFits({ version, fields: [], names: [] });
-    return machine.versions.get(version) as Version;
-  }
-
-  #fieldsOf(state: object): string[] {
-    return this.#encodings.kindOf(state) === "Object" ? Object.keys(state) : [];
-  }
-
-  #infoOf({ index, term, time }: AppliedCommand): Info {
+  #infoOf({ index, term, time }: AppliedCommand): CommandInfo {
     const { indexOffset, version } = this.#machine.header;
     return { index: index + indexOffset, term, time, version };
   }
@@ -311,28 +242,9 @@ export class UnnamedReplay {
     const mixed = Math.imul(hash ^ index, 0x9e3779b1) >>> 0;
     this.#unnamed.exceptions = [count + 1, first || index, mixed];
   }
-
-  /** Replaces a frozen root by a copy. */
-  #thaw(): void {
-    const { state } = this.#machine;
-    if (Object.isExtensible(state.value)) return;
-    if (Array.isArray(state.value)) state.value = state.value.slice();
-    else if (this.#encodings.kindOf(state.value) === "Object") state.value = { ...state.value };
-  }
-
-  /** Replaces a thrown value that throws when it is read. */
-  #readable(error: unknown): unknown {
-    try {
-      for (const part of [error, isRefusal(error)]) this.#encodings.describeThrown(part);
-      return error;
-    } catch {
-      return "a value that cannot be read";
-    }
-  }
 }
 
-function isUnnamedBegin({ payload }: AppliedCommand): boolean {
-  const text = textOf(payload);
+function isUnnamedBegin(text: string): boolean {
   return text.startsWith('={"type":"begin"') && !("names" in (JSON.parse(text.slice(1)) as object));
 }
 
@@ -346,14 +258,4 @@ function setField(state: object, name: string, value: unknown): void {
   Reflect.deleteProperty(state, name);
   const own = { value, writable: true, enumerable: true, configurable: true };
   Object.defineProperty(state, name, own);
-}
-
-/** Marks a promise as handled, because its rejection would end the process. */
-function observed(value: unknown): unknown {
-  if (isObject(value) && isPromise(value)) value.catch(() => undefined);
-  return value;
-}
-
-async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
-  yield* chunks;
 }

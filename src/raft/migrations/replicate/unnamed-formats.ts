@@ -10,7 +10,7 @@
  * A snapshot has the current format, except for its first line.
  */
 
-import { RaftError } from "../errors.ts";
+import { RaftError } from "../../errors.ts";
 
 /** The command that runs the unnamed ones. */
 export const APPLY = "apply";
@@ -37,10 +37,6 @@ export interface Unnamed {
 /** The format of a snapshot in the preview. */
 export const UNNAMED_SNAPSHOT = "state 2";
 
-export function textOf({ buffer, byteOffset, length }: Uint8Array): string {
-  return Buffer.from(buffer, byteOffset, length).toString();
-}
-
 /** Returns the lines of the commands in a payload. */
 export function linesIn(text: string): string[] {
   if (text.startsWith("=")) return [];
@@ -52,42 +48,9 @@ export function commandIn(line: string): { readonly version: number; readonly js
   return { version: Number(version), json: line.slice(prefix.length) };
 }
 
-/** The versions of a definition, as far as these checks need them. */
-export type Versions = ReadonlyMap<
-  number,
-  { readonly name: string; readonly commands: ReadonlyMap<string, unknown> }
->;
-
-/** Throws `RAFT_FORMAT_VERSION` if the payload has a command for a version that lacks `apply`. */
-export function assertRunnable(payload: Uint8Array, versions: Versions): void {
-  for (const line of linesIn(textOf(payload)).filter(Boolean)) {
-    const { version } = commandIn(line);
-    const definition = versions.get(version);
-    if (definition?.commands.has(APPLY) === false) throw lacksApply(definition.name, version);
-  }
-}
-
 export function lacksApply(name: string, version: number): RaftError {
   return new RaftError(
     "RAFT_FORMAT_VERSION",
     `the log has commands without names for version ${version} of "${name}", from a build before quorate 0.4.0. They run as the command named apply, which this code lacks: pass your former function as commands: { apply }`,
   );
-}
-
-/** Yields the chunks of a snapshot, with the first line that `convert` returns for the present one. */
-export async function* withFirstLine(
-  chunks: AsyncIterable<Uint8Array>,
-  convert: (line: string) => string,
-): AsyncGenerator<Uint8Array> {
-  let head: Uint8Array[] | undefined = [];
-  for await (const chunk of chunks) {
-    const end = head === undefined ? -1 : chunk.indexOf(0x0a);
-    if (head === undefined) yield chunk;
-    else if (end < 0) head.push(Uint8Array.from(chunk));
-    else {
-      const line = convert(textOf(Buffer.concat([...head, chunk.subarray(0, end)])));
-      head = undefined;
-      yield Buffer.concat([Buffer.from(line), chunk.subarray(end)]);
-    }
-  }
 }

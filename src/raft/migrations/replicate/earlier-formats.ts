@@ -1,0 +1,172 @@
+/** Stands before the state machine of a definition, and takes over while its log has the format of 0.4.0 or of the preview. */
+
+import { bufferOf } from "../../definition/entries.ts";
+import { Views } from "../../definition/draft/views.ts";
+import { nextTurn, SLICE_MS } from "../../definition/held-state.ts";
+import type { Machine } from "../../definition/machine.ts";
+import { isRaftError, messageOf, rejection } from "../../errors.ts";
+import type { MachineHost } from "../../interfaces/extension.ts";
+import type { AppliedCommand } from "../../interfaces/state-machine.ts";
+import type { StateRecord } from "../../interfaces/verification.ts";
+import { privateText } from "../../util/logging.ts";
+import { CommandReplay, CONVERSION, needsFormerBuild } from "./command-replay.ts";
+import { NO_EXCEPTIONS, type OldHeader } from "./command-replay.ts";
+import { OLD_FORMAT, peeked } from "./old-snapshots.ts";
+import { OldState } from "./old-state.ts";
+import { UNNAMED_SNAPSHOT } from "./unnamed-formats.ts";
+import { UnnamedReplay } from "./unnamed-replay.ts";
+import { Watermark } from "./watermark.ts";
+
+export class EarlierFormats {
+  /** Whether the log has commands, and not patches. */
+  isActive = false;
+  readonly replay: CommandReplay;
+  readonly #machine: Machine;
+  readonly #state: OldState;
+  readonly #unnamed: UnnamedReplay;
+
+  constructor(machine: Machine) {
+    this.#machine = machine;
+    this.#state = new OldState(machine.state);
+    this.replay = new CommandReplay(machine, this.#state);
+    this.#unnamed = new UnnamedReplay(machine, this.#state);
+  }
+
+  start(host: MachineHost): void {
+    this.replay.watermark = new Watermark(host);
+  }
+
+  apply(entries: readonly AppliedCommand[]): string[] | Promise<string[]> {
+    const machine = this.#machine;
+    if (!this.isActive && machine.header.version === 0 && isOldDecision(entries[0])) {
+      Object.assign(machine.header, { leader: { id: "", term: 0 }, exceptions: NO_EXCEPTIONS });
+      this.#setActive(true);
+    }
+    return this.isActive ? this.#applyOld(entries) : machine.apply(entries);
+  }
+
+  query(asked: unknown): unknown {
+    return this.replay.failure ? this.#machine.nextChange() : this.#machine.query(asked);
+  }
+
+  async *records(): AsyncGenerator<readonly StateRecord[]> {
+    this.#assertConfirmed();
+    const records = this.#machine.records();
+    yield* this.isActive ? this.#state.buffered(records) : records;
+  }
+
+  async *snapshot(): AsyncGenerator<Uint8Array> {
+    if (!this.isActive) return yield* this.#machine.snapshot();
+    this.#assertConfirmed();
+    try {
+      yield* this.#state.snapshot({ ...this.#machine.header });
+    } catch (error) {
+      throw isRaftError(error)
+        ? error
+        : needsFormerBuild(privateText("RAFT_UNSUPPORTED", messageOf(error)));
+    }
+  }
+
+  /** Rejects with `RAFT_FORMAT_VERSION` if the state has a value that cannot be stored. */
+  async checkState(): Promise<void> {
+    for await (const _ of this.snapshot());
+  }
+
+  async restore(given: AsyncIterable<Uint8Array>): Promise<void> {
+    const machine = this.#machine;
+    const [start, chunks] = await peeked(given);
+    if ([OLD_FORMAT, UNNAMED_SNAPSHOT].some((format) => start.startsWith(`["${format}",`))) {
+      let header = machine.header;
+      const value = await this.#state.read(chunks, (line) => {
+        header = (JSON.parse(this.#unnamed.currentLine(line)) as [string, OldHeader])[1];
+        machine.assertFits(header);
+      });
+      this.#setActive(true);
+      machine.replace(header, value);
+      this.#unnamed.onRestored();
+    } else {
+      await machine.restore(chunks);
+      this.#setActive(false);
+      machine.onVersion?.(machine.header);
+    }
+    // A member with an open exception makes no snapshot.
+    this.replay.failure = undefined;
+  }
+
+  async #applyOld(entries: readonly AppliedCommand[]): Promise<string[]> {
+    const machine = this.#machine;
+    const clock = machine.state.host?.clock;
+    const results: string[] = [];
+    let since = clock?.now() ?? 0;
+    for (const entry of entries) {
+      if (clock !== undefined && clock.now() - since >= SLICE_MS) {
+        await nextTurn(clock);
+        since = clock.now();
+      }
+      if (!this.isActive) results.push(...machine.apply([entry]));
+      else {
+        await this.#state.idle();
+        results.push(await this.#applyEntry(entry));
+        machine.onChanged();
+      }
+    }
+    return results;
+  }
+
+  async #applyEntry(entry: AppliedCommand): Promise<string> {
+    if (!bufferOf(entry.payload).equals(Buffer.from(CONVERSION)))
+      return (await this.#unnamed.apply(entry)) ?? (await this.replay.apply(entry));
+    const machine = this.#machine;
+    const { failure, watermark } = this.replay;
+    if (failure !== undefined) throw needsFormerBuild(failure.problem);
+    // The copy has no frozen part, and shares no object with the user's code.
+    await (
+      await this.#state.saved()
+    )(true);
+    watermark?.onShown(entry);
+    const { version, fields, names, indexOffset } = machine.header;
+    this.#setActive(false);
+    machine.replace(
+      { version, fields, names, changedAt: entry.index, indexOffset },
+      machine.state.value,
+    );
+    // No later code must have to run the old commands, and 0.4.0 refuses the new snapshot.
+    machine.snapshotThrough = entry.index;
+    machine.state.host?.logger.info("logs patches from now on, which quorate 0.4.0 cannot read");
+    return "";
+  }
+
+  #setActive(isActive: boolean): void {
+    this.isActive = isActive;
+    this.#machine.views = isActive ? new BareViews(this.#machine) : new Views();
+  }
+
+  #assertConfirmed(): void {
+    const { failure } = this.replay;
+    if (failure !== undefined)
+      throw rejection("RAFT_UNAVAILABLE", `the state is not confirmed yet: ${failure.problem}`);
+  }
+}
+
+/** Gives reads the real state, because a view cannot show the parts of a frozen object. As in 0.4.0, the root is new after each change. */
+class BareViews {
+  readonly size = 0;
+  readonly #machine: Machine;
+  #root: object | undefined;
+
+  constructor(machine: Machine) {
+    this.#machine = machine;
+  }
+
+  read<Value>(root: object, read: (view: object) => Value): Value {
+    return read((this.#root ??= this.#machine.header.fields.length > 0 ? { ...root } : root));
+  }
+
+  forget(): void {
+    this.#root = undefined;
+  }
+}
+
+export function isOldDecision(entry: Pick<AppliedCommand, "payload"> | undefined): boolean {
+  return entry !== undefined && bufferOf(entry.payload).toString("latin1", 0, 9) === '={"type":';
+}
