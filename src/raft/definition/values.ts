@@ -74,11 +74,11 @@ export function kindOf(value: object): string {
   if (prototype === Map.prototype) return "Map";
   if (Object.hasOwn(prototype, STANDS_FOR)) return prototype.constructor.name;
   if (isDate(value) && !addsMethods(prototype)) return "Date";
+  if (typeof Reflect.get(prototype, "next") === "function" && Symbol.iterator in prototype)
+    return "Iterator";
   // After `rows[key] = row` with the key `__proto__`, the prototype is data from a command.
   if (prototype.constructor?.prototype !== prototype)
-    return typeof Reflect.get(prototype, "next") === "function"
-      ? "Iterator"
-      : "a value that was assigned to __proto__";
+    return "a value that was assigned to __proto__";
   const { name } = prototype.constructor;
   const isImitation = isCollection(name)
     ? Reflect.get(prototype, Symbol.toStringTag) !== name

@@ -5,7 +5,7 @@ import { z } from "zod";
 import type { CallOptions } from "../../../src/raft/client/options.ts";
 import type { Machine } from "../../../src/raft/definition/machine.ts";
 import { defineState, Refusal, type CommandInfo } from "../../../src/raft/index.ts";
-import { Disks, FULL } from "../../support/disks.ts";
+import { Disks, FULL, ROOMY } from "../../support/disks.ts";
 import { watch } from "../node/support/outcome.ts";
 import { membersOf, membersWith } from "./members.ts";
 
@@ -189,6 +189,8 @@ test("a full disk takes the short commands of a batch, and later commands share 
     { reason: { code: "RAFT_NO_SPACE", outcome: "rejected" } },
     { value: 700 },
   ]);
+  disks.set(ROOMY, "n1");
+  await clock.advance(200);
   const { lastApplied } = at(1).node.status();
   await send(1, 2, 3);
   expect(at(1).node.status().lastApplied).toBe(lastApplied + 1);

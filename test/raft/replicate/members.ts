@@ -21,7 +21,7 @@ export function membersOf<State = Record<string, unknown>>(...definitions: objec
 }
 
 interface Setup {
-  readonly node?: Pick<NodeOptions, "snapshot" | "verifyEveryMs" | "bounds" | "limits" | "raft">;
+  readonly node?: Pick<NodeOptions, "snapshot" | "verifyEveryMs" | "bounds" | "limits" | "tuning">;
   /** Gets each state machine before its start. */
   readonly prepare?: (machine: ReturnType<typeof stateMachineOf>, n: number) => void;
 }

@@ -266,7 +266,7 @@ describe("large patches and results", () => {
       const node = {
         ...small,
         snapshot: { everyEntries: 3, keepEntries: 1 },
-        raft: { maxUncommittedBytes: 100 },
+        tuning: { maxUncommittedBytes: 100 },
       };
       const { at, clock, settle, start, read } = await membersWith<string[]>(
         { node },
