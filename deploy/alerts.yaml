@@ -93,8 +93,8 @@ groups:
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.member }} answers no clients, cannot save its state, or cannot switch to the next version. Its status says what to do."
-          guide: docs/guides/replicate-bugs.md
+          summary: "{{ $labels.member }} cannot switch to the next version. Its status says what to do."
+          guide: docs/guides/replicate.md
       - alert: QuorateNotVerified
         expr: time() - max by (job, namespace) (quorate_verification_timestamp_seconds) > 2 * 86400
         for: 1h

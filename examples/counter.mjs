@@ -18,10 +18,12 @@ const nodes = await Promise.all(members.map(({ id }) => RaftNode.start({
 })));
 
 // The leader can change at any moment. A rejected call has no effect, so it is safe to repeat.
+// But a command that has thrown would throw again.
 async function retried(call) {
   for (let attempt = 1; ; attempt++) {
     try { return await call(); } catch (error) {
-      if (attempt === 100 || !isRaftError(error) || error.outcome !== "rejected") throw error;
+      if (!isRaftError(error) || error.outcome !== "rejected") throw error;
+      if (attempt === 100 || error.code === "RAFT_APPLY_FAILED") throw error;
       await setTimeout(100);
     }
   }

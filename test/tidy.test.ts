@@ -99,7 +99,10 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
       .flatMap((name) => (PARTS.includes(name) ? entriesIn(name) : name));
 
   test("the table of folders lists all folders and files, and no others", () => {
-    expect(rows.flatMap(({ names }) => names).toSorted()).toEqual(
+    // A part of a folder can have a row of its own, if it may import more.
+    const all = rows.flatMap(({ names }) => names);
+    const outer = all.filter((name) => !all.some((each) => each !== name && name.startsWith(each)));
+    expect(outer.toSorted()).toEqual(
       entriesIn("")
         .filter((name) => name !== "README.md")
         .toSorted(),
@@ -111,7 +114,9 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
       [...mayImport, ...mayImportTypes]
         .filter(
           (target) =>
-            rows.findIndex((row) => row.names.some((name) => name.startsWith(target))) <= at,
+            (rows.some((row) => row.names.includes(target))
+              ? rows.findIndex((row) => row.names.includes(target))
+              : rows.findIndex((row) => row.names.some((name) => name.startsWith(target)))) <= at,
         )
         .map((target) => `${names.join()} -> ${target}`),
     );

@@ -13,12 +13,14 @@ import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { temporaryFolder } from "../tools/cli/support.ts";
 
-function blocksOf(name: string): string[] {
-  const guide = readFileSync(`docs/guides/${name}.md`, "utf8");
+/** Returns the code of a guide, or of the sections whose heading matches. */
+function blocksOf(name: string, heading = /^/): string[] {
+  const sections = readFileSync(`docs/guides/${name}.md`, "utf8").split(/^## /m);
+  const guide = sections.filter((section) => heading.test(section)).join("");
   return [...guide.matchAll(/^```ts\n([^]*?)^```/gm)].map(([, code = ""]) => code);
 }
 
-const programOf = (name: string): string => blocksOf(name).join("");
+const programOf = (name: string, heading?: RegExp): string => blocksOf(name, heading).join("");
 
 /** Returns a new folder in the package, whose files can import it by name. */
 async function projectFolder(): Promise<string> {
@@ -32,7 +34,7 @@ async function outputIn(cwd: string, program: string): Promise<string> {
   return (await promisify(execFile)(process.execPath, ["main.ts"], { cwd })).stdout;
 }
 
-const live = programOf("replicate-live").replace("120_000", "300");
+const live = programOf("replicate", /^Expiry/).replace("120_000", "300");
 
 function run(data: string, program: string) {
   const env = { ...process.env, QUORATE_DATA: data };
@@ -72,7 +74,10 @@ test("a webhook is repeated with the same key after a kill and an error, and a h
 });
 
 test("the service of the guide answers at both servers, and ends after SIGTERM", async () => {
-  const program = programOf("replicate").replaceAll(/listen\(\d+\)/g, 'listen(0, "127.0.0.1")');
+  const program = programOf("replicate", /^(?:Start|When a call)/).replaceAll(
+    /listen\(\d+\)/g,
+    'listen(0, "127.0.0.1")',
+  );
   const child = run(
     await temporaryFolder(),
     `${program}
@@ -90,7 +95,7 @@ test("the service of the guide answers at both servers, and ends after SIGTERM",
 
 test("the programs of the guide about releases print what their comments say", async () => {
   const data = await temporaryFolder();
-  const program = programOf("replicate-releases");
+  const program = programOf("replicate", /^Release/) + programOf("replicate", /^Write a command/);
   const [beforeRelease = ""] = program.split("const till");
   const old = `${beforeRelease} const till = await replicate(v1); await till.propose("sell", 1); await till.close();`;
   await once(run(data, old), "exit");

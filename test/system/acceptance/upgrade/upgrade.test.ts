@@ -7,10 +7,13 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { Level } from "level";
 import { afterAll, beforeAll, expect, onTestFinished, test } from "vitest";
-import { clientsOf } from "../../../../bench/quorate/build.ts";
+import { clientsOf, importFrom } from "../../../../bench/quorate/build.ts";
 import { HistoryRecorder, type HistoryValue } from "../../../../sim/simulator/history/history.ts";
 import { checkLinearizability } from "../../../../sim/simulator/history/linearizability.ts";
 import { defineModule, table, type Client } from "../../../../src/index.ts";
+import * as raft from "../../../../src/raft/index.ts";
+import { faulty } from "../../../formats/definitions.ts";
+import { copyOf, QUIET } from "../../../formats/replicate-recording.ts";
 import { ROOT } from "../../../support/example.ts";
 import { Deployment, IDS, type Builds, type Version } from "./deployment.ts";
 import { depositor } from "./depositor.ts";
@@ -261,6 +264,53 @@ test(
       .toMatchObject({ code: 0 });
   },
 );
+
+/** Starts the program with faults on the last release. */
+async function formerMember(data: string, options: object = {}) {
+  const former = (await importFrom(fromRelease.old, "quorate/raft")) as typeof raft;
+  return former.replicate({ ...faulty, ...QUIET, data, ...options });
+}
+
+const NEEDS_FORMER = {
+  code: "RAFT_FORMAT_VERSION",
+  message: expect.stringContaining("quorate 0.4.0"),
+};
+
+test("a state with a class instance opens after the last release has repaired and closed it", async () => {
+  const data = await copyOf("0.4.0", "class-instance");
+  await expect(raft.replicate({ ...faulty, ...QUIET, data })).rejects.toMatchObject(NEEDS_FORMER);
+
+  const former = await formerMember(data);
+  await former.propose("flattenPrice");
+  await former.close();
+
+  await using member = await raft.replicate({ ...faulty, ...QUIET, data });
+  expect(await member.read()).toEqual({ total: 7, price: { cents: 250 } });
+});
+
+test("a tail that throws after a reboot opens after the last release has settled it, which then refuses the folder", async () => {
+  const data = await copyOf("0.4.0", "unconfirmed-tail");
+  await expect(raft.replicate({ ...faulty, ...QUIET, data })).rejects.toMatchObject(NEEDS_FORMER);
+
+  const waiting = await formerMember(data);
+  const token = () =>
+    /QUORATE_ACCEPT_FAILURE=(\S+)/.exec(waiting.node.status().waitingFor ?? "")?.[1];
+  await expect.poll(token, LONG_TIMEOUT).toBeDefined();
+  const acceptFailure = token();
+  await waiting.close();
+  const former = await formerMember(data, { acceptFailure });
+  await former.ready();
+  await former.close();
+
+  const member = await raft.replicate({ ...faulty, ...QUIET, data });
+  expect(await member.propose("add", 1)).toBe(1006);
+  await member.close();
+  const back = await formerMember(data);
+  onTestFinished(() => back.close());
+  expect(await new Promise((resolve) => back.on("error", resolve))).toMatchObject({
+    code: "RAFT_FORMAT_VERSION",
+  });
+});
 
 test(
   "an upgrade to the next format with kills and a way back loses nothing, repeats nothing, and enables the new commands at its end",
