@@ -13,9 +13,15 @@ import type {
   StatesOf,
 } from "../../src/raft/definition/definition.ts";
 import { stateMachineOf } from "../../src/raft/definition/json-state.ts";
+import type { StateReadOptions } from "../../src/raft/replicate/options.ts";
 import { callRules, checkOptions, group } from "../../src/raft/util/check-options.ts";
-import { isObject, throwIfInvalid } from "../../src/raft/util/check-options.ts";
-import { isKept, NamedCall, type DefinitionCalls } from "./operation.ts";
+import {
+  isObject,
+  optional,
+  throwIfInvalid,
+  trueOrFalse,
+} from "../../src/raft/util/check-options.ts";
+import { bareRead, isKept, NamedCall, type DefinitionCalls } from "./operation.ts";
 import type {
   CustomOptions,
   StateMachineSeen,
@@ -135,7 +141,10 @@ export function definitionCalls({ propose, read }: Calls) {
       checkOptions(options, callRules);
       return (await propose(new NamedCall(name, input), resultFrom)).result;
     },
-    read: async (...asked: Parameters<Calls["read"]>) => (await read(...asked)).answer,
+    async read(select?: unknown, { unsafeBareState, ...options }: StateReadOptions = {}) {
+      throwIfInvalid(optional(trueOrFalse)("unsafeBareState", unsafeBareState));
+      return (await read(unsafeBareState === true ? bareRead(select) : select, options)).answer;
+    },
     version: async () => (await read((_: unknown, info: CommandInfo) => info.version)).answer,
   };
 }

@@ -32,9 +32,10 @@ export class SimulationError extends Error {
    *
    * - `"workload"`, `"invariant"`, `"digest"` or `"atEnd"`: this function threw an error, which is the `cause`, or its check returned `false`.
    * - `"scenario"`: the script of a scenario threw the `cause`. `"stuck"`: the script does not end.
-   * - `"state"`: the state has a value that a snapshot would change, or a command has refused after a change.
-   * - `"read"`: a read, `query` or `whileLeading` of a definition has changed the state. Or a query of a module gave two answers for one state.
+   * - `"state"`: a command of a definition has stored or returned a value that cannot be stored.
+   * - `"read"`: a read, `query` or `whileLeading` of a definition has tried to change the state. Or a query of a module gave two answers for one state.
    * - `"exception"`: a command, `upgrade` or `whileLeading` of a definition has thrown the `cause`.
+   * - `"restless"`: `whileLeading` of a definition never stops returning commands.
    * - `"version"`: a command has another meaning in the next version of a definition.
    * - `"endless"`: a call of the workload, a handler or a command does not end.
    * - `"workflow"`: outside of its steps, a workflow has an effect, uses the clock or randomness, or differs between attempts.
@@ -85,9 +86,10 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
     "`cause` is the error that was thrown; the events below show the commands that led to this state",
   digest:
     "`digest` must return a string, a number or bytes for every state, including the initial one",
-  state:
-    "keep only plain values in the state, and let a command throw only before its first change",
-  read: "only a command may change the state, and nothing stops a read in production; work on a copy, as with `toSorted()` for `sort()`, or `structuredClone(state)` for a library that freezes or marks objects",
+  state: "keep only plain values in the state and in results; in production, this call would fail",
+  read: "only a command may change the state; work on a copy, as with `toSorted()` for `sort()`, or `copy(state)` for a library that freezes or marks objects",
+  restless:
+    "the command must remove the reason for which `whileLeading` has returned it; check that both use the same condition. For periodic work, keep the time of the next turn in the state",
   exception:
     "to refuse a command, throw a `Refusal`; any other exception is a bug, and `cause` has its stack",
   version:
@@ -124,21 +126,18 @@ const HINTS: Readonly<Partial<Record<string, string>>> = {
   "members-converge": "look for a timer or I/O in the state machine: simulated time has neither",
 };
 
-const IMPURE =
-  "a command must depend only on its arguments; look for `Date.now()` (put the date into the input), randomness, variables outside of the state, or changed code without a new `version`";
+const HINT_OF_LIBRARY = "this is probably a bug in quorate: please report it with this message";
 
 const HINTS_FOR_DEFINITIONS: typeof HINTS = {
   ...HINTS,
   "no-unexpected-stop":
-    "a member stops if its code lacks the active version, or if its state cannot be stored",
-  "same-state": IMPURE,
-  "faithful-snapshots": IMPURE,
-  "correct-results": IMPURE,
+    "a member stops if its code lacks the active version, or has other commands or fields under the same number",
+  "same-state": HINT_OF_LIBRARY,
+  "faithful-snapshots": HINT_OF_LIBRARY,
+  "correct-results": HINT_OF_LIBRARY,
   "fresh-reads":
     "the function of a read must depend only on the state; look for clocks, randomness, or variables that change",
 };
-
-const HINT_OF_LIBRARY = "this is probably a bug in quorate: please report it with this message";
 
 function hintOf({ property, text }: Violation, hints: typeof HINTS): string {
   return hints[text.includes(NEVER) ? "calls-answered" : property] ?? HINT_OF_LIBRARY;

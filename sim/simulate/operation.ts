@@ -8,8 +8,10 @@ import type {
   CommandInfo,
   CommandResult,
 } from "../../src/raft/definition/definition.ts";
+import { withBareState } from "../../src/raft/definition/draft/views.ts";
 import { copyOf, toText, type DeepReadonly } from "../../src/raft/definition/values.ts";
 import type { NodeReadOptions } from "../../src/raft/node/call.ts";
+import type { StateReadOptions } from "../../src/raft/replicate/options.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
 
 /** These calls take and return the same values as those of `replicate`. The simulator chooses their time limits. */
@@ -20,7 +22,7 @@ export interface DefinitionCalls<State, Commands> {
   ) => Promise<CommandResult<Commands[Name]>>;
   readonly read: <Answer = State>(
     select?: (state: DeepReadonly<State>, info: Pick<CommandInfo, "version">) => Answer,
-    options?: Pick<NodeReadOptions, "consistency">,
+    options?: Pick<NodeReadOptions, "consistency"> & Pick<StateReadOptions, "unsafeBareState">,
   ) => Promise<Answer>;
   readonly version: () => Promise<number>;
 }
@@ -62,6 +64,21 @@ export class NamedCall {
   }
 }
 
+/** The function of the user behind each read that gets the real state. */
+const bareReads = new WeakMap<object, unknown>();
+
+/** Returns the query of a read with `unsafeBareState`. @internal */
+export function bareRead(select: unknown): unknown {
+  const query = withBareState(select);
+  if (typeof query === "function") bareReads.set(query, select);
+  return query;
+}
+
+/** @internal */
+export function isBareRead(query: unknown): boolean {
+  return typeof query === "function" && bareReads.has(query);
+}
+
 /** Options of `inspect` that leave nothing out. */
 export const IN_FULL = {
   depth: null,
@@ -79,7 +96,8 @@ const MAX_TEXT_SHOWN = 120;
 export function requestText(request: Request): string {
   if (request.type === "propose") return `propose ${commandText(request.command)}`;
   const kind = request.consistency === "local" ? "local read" : "read";
-  if (typeof request.query === "function") return `${kind} ${oneLine(String(request.query))}`;
+  if (typeof request.query === "function")
+    return `${kind} ${oneLine(String(bareReads.get(request.query) ?? request.query))}`;
   return request.query === undefined ? kind : `${kind} ${valueText(request.query)}`;
 }
 
@@ -93,11 +111,12 @@ export function callText({ name, input }: NamedCall): string {
   }
 }
 
-function commandText(command: Uint8Array | NamedCall): string {
+/** Describes a command. `mark` is the first character of one for a definition. @internal */
+export function commandText(command: Uint8Array | NamedCall, mark: string = MARK.raw): string {
   if (command instanceof NamedCall) return callText(command);
   const text = Buffer.from(command).toString();
   // The bytes of another state machine can begin like those of `jsonCommand`.
-  const call = text.startsWith(MARK.raw) ? commandFrom(text.slice(1), "logged") : undefined;
+  const call = text.startsWith(mark) ? commandFrom(text.slice(1), "logged") : undefined;
   return isCommandName(call?.name) ? callText(call) : bytesText(command);
 }
 

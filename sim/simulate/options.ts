@@ -243,7 +243,7 @@ export interface StateMachineSeen<Machine extends StateMachine, Model = undefine
 export interface RunEnd<Machine extends StateMachine, Model = undefined> {
   /** State machines of the running members by id. All of them have applied `commands`. */
   readonly stateMachines: ReadonlyMap<string, Machine>;
-  /** All committed commands in order. */
+  /** All committed commands in order. For a definition, each has the payload that the leader has run, and the place of its result in the log. */
   readonly commands: readonly AppliedCommand[];
   readonly model: Model;
 }

@@ -86,9 +86,9 @@ export async function simulate<Machine extends StateMachine, Model = undefined>(
   options: SimulateOptions<Machine, Model>,
 ): Promise<SimulationSummary>;
 /**
- * Tests the definition of `replicate` in the same way. It also reports a value in the state that a snapshot would change, a change
- * before a `Refusal`, any other exception, and a read that changes the state. With `previous`, it releases the new version, and reports a
- * command whose meaning changes.
+ * Tests the definition of `replicate` in the same way. Its commands may use the clock and random numbers. It also reports a value that cannot
+ * be stored, any exception but a `Refusal`, a read that tries to change the state, and a `whileLeading` that never comes to rest. With
+ * `previous`, it releases the new version, and reports a command whose meaning changes.
  *
  * ```ts
  * await simulate({

@@ -1,64 +1,57 @@
-/** The profiles `definitions` and `mistakes`, and a bug that the first has found. */
+/** The profiles `definitions` and `mistakes`. */
 
-import { expect, onTestFinished, test, vi } from "vitest";
+import { expect, test, vi } from "vitest";
 import { generate } from "../../sim/simulator/profiles/generate.ts";
 import { runProfile } from "../../sim/simulator/profiles/run.ts";
 import { windowOf } from "../../sim/simulator/schedule/schedule-edits.ts";
-import { Replicas } from "../../sim/simulator/raft/replicas.ts";
-import { Machine } from "../../src/raft/definition/machine.ts";
+import { MistakesApplication } from "../../sim/simulator/raft/mistakes.ts";
+import { runApplication } from "../../sim/simulator/cluster/run.ts";
+import { STATES_OF_RUNS } from "../../sim/simulator/engine/recorder.ts";
+import type { Schedule } from "../../sim/simulator/schedule/schedule.ts";
 
-test("seeds with exceptions and a switch violate no property @slow", async () => {
-  const errors = new Set<string | undefined>();
+test("seeds with exceptions, parts and a switch violate no property @slow", async () => {
+  const seen = new Set<string | undefined>();
 
-  for (let seed = 7; seed <= 14; seed += 1) {
-    const { violation, history } = await runProfile(generate(seed, { profile: "definitions" }));
-    expect(violation).toBeUndefined();
-    for (const { error } of history) errors.add(error);
+  for (const seed of [7, 8, 9, 10, 11, 12]) {
+    const schedule = generate(seed, { profile: "definitions", durationMs: 6000 });
+    const { violation, history, counts } = await runProfile(schedule);
+    expect(violation, `seed ${seed}`).toBeUndefined();
+    for (const { error } of history) seen.add(error);
+    for (const state of STATES_OF_RUNS) if (counts.states[state] > 0) seen.add(state);
   }
 
-  expect(errors).toContain("RAFT_APPLY_FAILED");
-  expect(errors).toContain("RAFT_VERSION_MISMATCH");
+  expect([...seen]).toEqual(
+    expect.arrayContaining(["RAFT_APPLY_FAILED", "RAFT_VERSION_MISMATCH", ...STATES_OF_RUNS]),
+  );
 });
 
-test("seeds with changed code keep what was acknowledged, and the operator follows advice @slow", async () => {
-  const steps: string[] = [];
+test("seeds with changed code keep what was acknowledged, without any excuse @slow", async () => {
+  const ends = new Set<string | undefined>();
 
   for (let seed = 1; seed <= 8; seed += 1) {
-    const { violation } = await runProfile(generate(seed, { profile: "mistakes" }), {
-      onEvent: (event) => {
-        if (event.type === "operator") steps.push(event.text);
-      },
-    });
-    expect(violation).toBeUndefined();
+    const schedule = generate(seed, { profile: "mistakes", durationMs: 10_000 });
+    const { violation, history, counts } = await runProfile(schedule);
+    expect(violation, `seed ${seed}`).toBeUndefined();
+    expect(counts.excuses, `seed ${seed}`).toEqual({});
+    for (const { error, answer } of history) ends.add(error ?? answer);
   }
 
-  expect(steps.join()).toMatch(/starts n\d with the code/);
-  expect(steps.join()).toMatch(/after its repair/);
+  for (const text of ["RAFT_APPLY_FAILED", "refuses with NOT_ALLOWED", '"amount":2'])
+    expect([...ends].join()).toContain(text);
 });
 
 test("a shorter run of mistakes with another seed begins with the same deployments @slow", async () => {
-  const deploy = vi.spyOn(Replicas.prototype, "deploy");
-  onTestFinished(() => deploy.mockRestore());
+  const deploymentsOf = async (schedule: Schedule) => {
+    const application = new MistakesApplication(schedule);
+    const deploy = vi.spyOn(application.codes, "set");
+    await runApplication(application, schedule, {});
+    return deploy.mock.calls;
+  };
   const drawn = { ...generate(1, { profile: "mistakes" }), operations: [], liveness: false };
-  await runProfile(drawn);
-  const all = deploy.mock.calls.splice(0);
+  const all = await deploymentsOf(drawn);
 
-  await runProfile({ ...windowOf(drawn, 0, drawn.durationMs / 2), seed: 2 });
+  const first = await deploymentsOf({ ...windowOf(drawn, 0, drawn.durationMs / 2), seed: 2 });
 
-  expect(deploy.mock.calls).toEqual(all.slice(0, Math.max(1, deploy.mock.calls.length)));
-  expect(deploy.mock.calls.length).toBeLessThan(all.length);
-});
-
-test("a second confirmation of the same exceptions has no effect", async () => {
-  const commands = { fail: () => JSON.parse("{") as unknown };
-  const machine = new Machine({ name: "test", initial: {}, commands });
-  const apply = (index: number, payload: Buffer) =>
-    machine.apply([{ index, term: 1, time: 0, payload }]);
-  await apply(1, Buffer.from(machine.parse("fail", undefined)));
-  expect(machine.cause).toBeDefined();
-  const decision = { type: "exceptions", after: 1, exceptions: machine.header.exceptions };
-
-  for (const index of [2, 3]) await apply(index, Buffer.from(`=${JSON.stringify(decision)}`));
-
-  expect(machine.cause).toBeUndefined();
+  expect(first).toEqual(all.slice(0, Math.max(1, first.length)));
+  expect(first.length).toBeLessThan(all.length);
 });

@@ -1,4 +1,3 @@
-// @ts-nocheck
 /**
  * Adapts the state machine, workload and checks of a user of `quorate/sim` to the interface that the simulator runs.
  */
@@ -15,7 +14,9 @@ import type {
   WorkloadWorld,
 } from "../../simulator/cluster/application.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
-import { ClientChecks } from "./client-checks.ts";
+import { Runs } from "../../simulator/raft/runs.ts";
+import { hasMark } from "../../../src/raft/definition/entries.ts";
+import { ClientChecks, type ProposedFor } from "./client-checks.ts";
 import { MARK } from "../../../src/raft/definition/commands.ts";
 import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
 import type { Machine } from "../../../src/raft/definition/machine.ts";
@@ -23,9 +24,10 @@ import { codeFor } from "../../simulator/cluster/rollout.ts";
 import { definitionWorkload } from "../definition.ts";
 import { DefinitionChecks, innerOf } from "./definition-checks.ts";
 import { digestOf } from "./digest.ts";
+import { LeaderCommands } from "./leader-commands.ts";
 import { MachineChecks } from "./machine-checks.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
-import { NamedCall, stateLine, type CustomOperation } from "../operation.ts";
+import { commandText, NamedCall, stateLine, type CustomOperation } from "../operation.ts";
 import type { CustomOptions } from "../options.ts";
 import { Exchange, Service, type Submit } from "./connection.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
@@ -35,6 +37,9 @@ import { cloned } from "./release-check.ts";
 
 /** Names of the options whose functions can find a violation. The violation has the same name. */
 type Finder = "workload" | "invariant" | "digest";
+
+/** The marks of the payloads that a definition's leader logs besides the commands. */
+const DECISIONS = [MARK.start, MARK.upgrade];
 
 /** The application of a single run. */
 export class CustomApplication implements Application<CustomOperation> {
@@ -49,6 +54,11 @@ export class CustomApplication implements Application<CustomOperation> {
   readonly #exchange = new Exchange();
   /** State machine of the latest incarnation of each member. */
   readonly #machines = new Map<number, ExtendedMachine>();
+  readonly #runs = new Runs();
+  readonly #leaderCommands = new LeaderCommands((text) =>
+    this.#ghost?.report("restless", text, undefined),
+  );
+  #world: WorkloadWorld<CustomOperation> | undefined;
   #clients: ClientChecks | undefined;
   #ghost: Ghost | undefined;
 
@@ -71,12 +81,8 @@ export class CustomApplication implements Application<CustomOperation> {
       definition && rollsOut === true
         ? stateMachineOf(codeFor(definition, place, this.#ghost))
         : create();
-    const [inner, supervised] = [innerOf(machine), machine.extension?.supervised];
-    if (inner !== undefined) this.definitionChecks.watch(inner);
-    if (supervised !== undefined) {
-      supervised.decide = this.#recorded(supervised.decide.bind(supervised));
-      supervised.whileLeading = this.#recorded(supervised.whileLeading.bind(supervised));
-    }
+    const inner = innerOf(machine);
+    if (inner !== undefined) this.#watch(slot, machine, inner);
     this.#machines.set(slot, machine);
     return {
       stateMachine: machine,
@@ -84,7 +90,9 @@ export class CustomApplication implements Application<CustomOperation> {
         whileLeading &&
         this.#recorded((cluster) => {
           const command = whileLeading(cluster, machine);
-          return command instanceof Uint8Array ? payloadOf(machine, command) : command;
+          if (!(command instanceof Uint8Array)) return command;
+          this.#world?.onOwnCall(slot, `whileLeading proposes ${commandText(command)}`);
+          return payloadOf(machine, command);
         }),
       onClient: (node, connection) =>
         new Service(this.submitTo(slot, node), connection, this.#exchange),
@@ -94,11 +102,18 @@ export class CustomApplication implements Application<CustomOperation> {
 
   workload(world: WorkloadWorld<CustomOperation>): CustomWorkload {
     const { definition, workload, whileLeading, stateMachine } = this.#options;
+    const sample: ExtendedMachine = stateMachine();
+    this.#world = world;
     return new CustomWorkload({
       world,
       workload: definition ? definitionWorkload(definition, workload) : workload,
-      leaderWrites:
-        (whileLeading ?? (stateMachine() as ExtendedMachine).extension?.supervised) !== undefined,
+      leaderWrites: (whileLeading ?? sample.extension?.supervised) !== undefined,
+      untilRest: () => {
+        const versions = [...(innerOf(sample)?.versions.values() ?? [])];
+        // The option has priority, and may always return a command.
+        const mustRest = whileLeading === undefined && versions.some((each) => each.whileLeading);
+        return mustRest ? [this.#leaderCommands.untilRest()] : [];
+      },
       model: this.#model,
       exchange: this.#exchange,
       onThrow: (error, client) =>
@@ -107,7 +122,7 @@ export class CustomApplication implements Application<CustomOperation> {
     });
   }
 
-  /** Like `replicate`, a member parses a command before it passes it to its node. So the checks learn what enters the log. */
+  /** Like `replicate`, a member parses a command before it passes it to its node. So the checks learn what the leader runs. */
   submitTo(slot: number, node: RaftNode): Submit {
     const machine = this.#machines.get(slot) as ExtendedMachine;
     return (request, handler, number) => {
@@ -120,6 +135,7 @@ export class CustomApplication implements Application<CustomOperation> {
         return handler.failed(number, error as RaftError);
       }
       this.#clients?.onReceived(request, payload);
+      this.#leaderCommands.onProposal();
       node.submit(new Uint8Array(payload), handler, number);
     };
   }
@@ -127,7 +143,7 @@ export class CustomApplication implements Application<CustomOperation> {
   checks(ghost: Ghost): ApplicationChecks<CustomOperation> {
     this.#ghost = ghost;
     const machines = (this.machineChecks = new MachineChecks(ghost, this.#options));
-    const clients = (this.#clients = new ClientChecks(ghost, machines));
+    const clients = (this.#clients = new ClientChecks(ghost, machines, this.#proposedFor));
     return {
       duplicates: 0,
       onCommit: () => clients.onCommit(),
@@ -146,6 +162,36 @@ export class CustomApplication implements Application<CustomOperation> {
         if ((await machines.finished()) && settled.length > 0) await this.#atEnd(ghost, settled);
       },
     };
+  }
+
+  /** Watches the runs, the decisions and the functions of a definition on one member. */
+  #watch(slot: number, machine: ExtendedMachine, inner: Machine): void {
+    const { runner, supervised } = machine.extension ?? {};
+    if (runner === undefined || supervised === undefined) return;
+    this.definitionChecks.watch(inner);
+    this.#runs.watch(runner, { onDone: (run) => this.definitionChecks.onRun(run, machine) });
+    const whileLeading = supervised.whileLeading.bind(supervised);
+    supervised.decide = this.#recorded(supervised.decide.bind(supervised));
+    supervised.whileLeading = this.#recorded((cluster) => {
+      const command = whileLeading(cluster);
+      if (command === undefined) return void this.#leaderCommands.onRest();
+      const text = commandText(command, MARK.parsed);
+      this.#world?.onOwnCall(slot, `whileLeading proposes ${text}`);
+      this.#leaderCommands.onCommand(text);
+      return command;
+    });
+  }
+
+  /** The log of a definition has runs, and that of another state machine has the payloads themselves. */
+  readonly #proposedFor: ProposedFor = (entry) => {
+    if (!this.#hasRuns) return entry.payload;
+    if (hasMark(entry.payload, MARK.part)) return undefined;
+    return this.#runs.endedBy(entry)?.payload ?? entry.payload;
+  };
+
+  get #hasRuns(): boolean {
+    const [machine] = this.#machines.values();
+    return machine !== undefined && innerOf(machine) !== undefined;
   }
 
   /** Wraps a function whose commands the leader proposes, so that the checks expect them in the log. */
@@ -187,9 +233,8 @@ export class CustomApplication implements Application<CustomOperation> {
       const machine = this.#machines.get(slot);
       if (machine !== undefined) machines.set(idOf(slot), machine);
     }
-    const hasDecisions = [...machines.values()].some((each) => each.extension?.supervised);
-    const commands = commandsOf(ghost).filter(
-      ({ payload }) => !hasDecisions || payload[0] !== MARK.decision.charCodeAt(0),
+    const commands = commandsOf(ghost, this.#proposedFor).filter(
+      ({ payload }) => !this.#hasRuns || !DECISIONS.some((mark) => hasMark(payload, mark)),
     );
     const end = { stateMachines: machines, commands, model: this.#model };
     const problem = await problemAtEnd(() => this.#options.atEnd?.(end));
@@ -205,7 +250,7 @@ export class CustomApplication implements Application<CustomOperation> {
   }
 }
 
-/** Returns the bytes that enter the log for a command. Throws a `RaftError` if the member rejects it. */
+/** Returns the bytes that a member proposes for a command. Throws a `RaftError` if the member rejects it. */
 function payloadOf(machine: ExtendedMachine, command: Uint8Array | NamedCall): Uint8Array {
   if (!(command instanceof NamedCall))
     return machine.extension?.prepareCommand?.(command) ?? command;
@@ -216,13 +261,13 @@ function payloadOf(machine: ExtendedMachine, command: Uint8Array | NamedCall): U
   return Buffer.from(inner.parse(command.name, command.input));
 }
 
-function commandsOf({ golden }: Ghost): readonly AppliedCommand[] {
+function commandsOf({ golden }: Ghost, proposedFor: ProposedFor): readonly AppliedCommand[] {
   const commands: AppliedCommand[] = [];
   for (let at = 1; at <= golden.lastIndex; at += 1) {
     const entry = golden.at(at)?.entry;
     if (entry?.kind !== "command") continue;
-    const { index, term, time, payload } = entry;
-    commands.push({ index, term, time, payload });
+    const [{ index, term, time }, payload] = [entry, proposedFor(entry)];
+    if (payload !== undefined) commands.push({ index, term, time, payload });
   }
   return commands;
 }

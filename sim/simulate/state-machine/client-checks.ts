@@ -7,6 +7,7 @@
  */
 
 import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import type { MachineChecks } from "./machine-checks.ts";
 import type { CustomOperation, Request } from "../operation.ts";
@@ -18,9 +19,13 @@ interface Copies {
   committed: number;
 }
 
+/** Returns the payload that was proposed for an entry, or `undefined` if the entry is only a part of a longer run. */
+export type ProposedFor = (entry: AppliedCommand) => Uint8Array | undefined;
+
 export class ClientChecks {
   readonly #ghost: Ghost;
   readonly #machines: MachineChecks;
+  readonly #proposedFor: ProposedFor;
   readonly #copies = new Map<string, Copies>();
   /** The copies among which a proposal counts. A schema can give each attempt another payload. */
   readonly #received = new WeakMap<Request, Copies>();
@@ -30,9 +35,10 @@ export class ClientChecks {
   readonly #atStart = new Map<number, LogIndex>();
   #scanned: LogIndex = 0;
 
-  constructor(ghost: Ghost, machines: MachineChecks) {
+  constructor(ghost: Ghost, machines: MachineChecks, proposedFor: ProposedFor) {
     this.#ghost = ghost;
     this.#machines = machines;
+    this.#proposedFor = proposedFor;
   }
 
   onInvoke({ id }: CustomOperation): void {
@@ -85,9 +91,8 @@ export class ClientChecks {
     const { golden } = this.#ghost;
     while (this.#scanned < golden.lastIndex) {
       this.#scanned += 1;
-      const entry = golden.at(this.#scanned)?.entry;
-      if (entry?.kind !== "command") continue;
-      const copies = this.#copiesOf(entry.payload);
+      const copies = this.#copiesAt(this.#scanned);
+      if (copies === undefined) continue;
       copies.committed += 1;
       if (copies.committed <= copies.proposed) continue;
       const text = `the command at index ${this.#scanned} was committed ${copies.committed} times, but proposed only ${copies.proposed} times (without rejected proposals)`;
@@ -101,8 +106,7 @@ export class ClientChecks {
     index: LogIndex,
     floor: LogIndex,
   ): void {
-    const entry = this.#ghost.golden.at(index)?.entry;
-    if (entry?.kind !== "command" || this.#copiesOf(entry.payload) !== copies) {
+    if (copies === undefined || this.#copiesAt(index) !== copies) {
       this.#report(
         "correct-results",
         operation,
@@ -112,6 +116,12 @@ export class ClientChecks {
       const text = `was applied at index ${index}, although index ${floor} was acknowledged before it began`;
       this.#report("correct-results", operation, text);
     }
+  }
+
+  #copiesAt(index: LogIndex): Copies | undefined {
+    const entry = this.#ghost.golden.at(index)?.entry;
+    const payload = entry?.kind === "command" ? this.#proposedFor(entry) : undefined;
+    return payload && this.#copiesOf(payload);
   }
 
   #copiesOf(command: Uint8Array): Copies {

@@ -1,16 +1,17 @@
-// @ts-nocheck
-/** Watches the functions of a definition on the members of a run. It finds the mistakes that all members make alike. */
+/** Watches the functions of a definition on the members of a run. It reports the mistakes that would only fail a call in production. */
 
 import { inspect } from "node:util";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
-import { describeThrown } from "../../../src/raft/definition/commands.ts";
+import type { Report } from "../../../src/raft/definition/coordinator.ts";
+import { commandFrom, describeThrown, MARK } from "../../../src/raft/definition/commands.ts";
 import type { AnyDefinition, AnyRun, Version } from "../../../src/raft/definition/definition.ts";
-import { HeldState } from "../../../src/raft/definition/held-state.ts";
+import { bufferOf, hasMark, linesOf, partOf } from "../../../src/raft/definition/entries.ts";
 import type { Machine } from "../../../src/raft/definition/machine.ts";
 import { toText } from "../../../src/raft/definition/values.ts";
 import { format } from "../../../src/raft/util/check-options.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
-import { callText, IN_FULL, NamedCall, requestText } from "../operation.ts";
+import type { SeenRun } from "../../simulator/raft/runs.ts";
+import { callText, IN_FULL, isBareRead, NamedCall, requestText } from "../operation.ts";
 import { bugText, ReleaseCheck, type Problem } from "./release-check.ts";
 import { recordState } from "./state-record.ts";
 
@@ -20,6 +21,9 @@ interface Release {
   readonly changed?: readonly string[] | undefined;
   readonly rollsOut?: boolean | undefined;
 }
+
+/** The start of the error that a view throws for a write. */
+const REFUSED_WRITE = "a read cannot change the state";
 
 /** Returns the state machine inside a `jsonState`, or `undefined` for another state machine. */
 export function innerOf(outer: ExtendedMachine): Machine | undefined {
@@ -39,7 +43,6 @@ export class DefinitionChecks {
   hasChanged = false;
   readonly #release: ReleaseCheck | undefined;
   readonly #report: (problem: Problem) => void;
-  #checkedIndex = 0;
 
   constructor({ definition, changed, rollsOut }: Release, report: (problem: Problem) => void) {
     this.#release =
@@ -55,7 +58,9 @@ export class DefinitionChecks {
         return query(asked);
       const shown = requestText({ type: "read", query: asked, consistency: "linearizable" });
       const reader = typeof asked === "function" ? shown : `query, in the ${shown}`;
-      return this.#reading(machine, reader, () => query(asked));
+      return isBareRead(asked)
+        ? this.#readingBare(machine, reader, () => query(asked))
+        : this.#reading(reader, () => query(asked));
     };
     machine.parse = (name, input) => {
       const payload = parse(name, input);
@@ -74,7 +79,7 @@ export class DefinitionChecks {
           whileLeading &&
           ((...all) =>
             this.#guarded("whileLeading", () => {
-              const due = this.#reading(machine, "whileLeading", () => whileLeading(...all));
+              const due = this.#reading("whileLeading", () => whileLeading(...all));
               // A member only logs these mistakes.
               if (Array.isArray(due)) parse(due[0] as string, due[1]);
               else if (due !== undefined && due !== null && due !== false)
@@ -85,55 +90,71 @@ export class DefinitionChecks {
     }
   }
 
-  onApplied({ state, header, failedUpgrade }: Machine): void {
+  onApplied({ header }: Machine): void {
     this.version = Math.max(this.version, header.version);
-    // The marks of a `privateText` would only disturb here.
-    const thrown = failedUpgrade?.replace(/^«\w+: |»$/g, "");
-    if (thrown !== undefined)
-      this.#report({ property: "exception", text: `upgrade has a bug: ${thrown}` });
-    // The member's own holder looks only now and then.
-    const held = new HeldState(state.value);
-    held.onApplied(1);
-    if (held.unserializable !== undefined)
-      this.#report({ property: "state", text: held.unserializable });
+  }
+
+  /** Looks at the results and the patch of a run. A value that cannot be stored fails its command only after the function has returned. */
+  onRun({ payload, entries }: SeenRun<unknown>, machine: ExtendedMachine): void {
+    if (hasMark(payload, MARK.upgrade) && entries.length === 0) {
+      const report = JSON.parse(machine.extension?.announcer?.announcement ?? "{}") as Report;
+      // The marks of a `privateText` would only disturb here.
+      const thrown = report.failedUpgrade?.replace(/^«\w+: |»$/g, "");
+      return this.#report({ property: "exception", text: `upgrade has a bug: ${thrown}` });
+    }
+    if (!hasMark(payload, MARK.parsed)) return;
+    const parts = entries.flatMap((entry) => partOf(entry)?.bytes ?? []);
+    const [, line = "", ...changes] = linesOf(Buffer.concat(parts));
+    this.hasChanged ||= changes.some((each) => each.startsWith("\t["));
+    const result = line.slice(line.indexOf("\t") + 1);
+    if (!result.startsWith(MARK.error)) return;
+    const [code, , message] = JSON.parse(result.slice(1)) as string[];
+    const call = commandFrom(bufferOf(payload).toString("utf8", 1), "logged");
+    if (code === "RAFT_APPLY_FAILED" && call !== undefined)
+      this.#report({ property: "state", text: `${callText(call)} has failed: ${message}` });
   }
 
   #run(name: string, run: AnyRun): AnyRun {
     return (state, input, info) => {
-      // `MachineChecks` compares the later members with the first.
-      const isFirst = info.index > this.#checkedIndex;
-      this.#checkedIndex = Math.max(this.#checkedIndex, info.index);
-      const problem = isFirst ? this.#release?.problemOf(name, input, state, info) : undefined;
+      const problem = this.#release?.problemOf(name, input, state, info);
       if (problem !== undefined) this.#report(problem);
-      const before = isFirst ? textOf(state) : undefined;
-      const isChanged = (): boolean => isFirst && textOf(state) !== before;
       try {
-        const result = run(state, input, info);
-        this.hasChanged ||= isChanged();
-        return result;
+        return run(state, input, info);
       } catch (cause) {
-        const call = new NamedCall(name, input);
-        if (!isRefusal(cause)) {
-          const text = `${bugText(call, info.version)}: ${describeThrown(cause)}`;
-          this.#report({ property: "exception", text, cause });
-        } else if (isChanged()) {
-          const text = `${callText(call)} has changed the state, and then refused with ${cause.code}`;
-          this.#report({ property: "state", text, cause });
-        }
+        if (isRefusal(cause)) throw cause;
+        const text = `${bugText(new NamedCall(name, input), info.version)}: ${describeThrown(cause)}`;
+        this.#report({ property: "exception", text, cause });
         throw cause;
       }
     };
   }
 
-  /** Runs a function that must change neither the state nor the copy of its root, which later reads get, too. */
-  #reading<Value>({ view, state }: Machine, reader: string, run: () => Value): Value {
-    const changedPart = recordState(view, state.value);
+  /** Runs a function that gets a view. A write is reported even if the workload catches the error of its read. */
+  #reading<Value>(reader: string, run: () => Value): Value {
+    try {
+      return run();
+    } catch (cause) {
+      if (describeThrown(cause).startsWith(REFUSED_WRITE))
+        this.#report({
+          property: "read",
+          text: `a change of the state was tried by ${reader}`,
+          cause,
+        });
+      throw cause;
+    }
+  }
+
+  /** Runs a function that gets the real state. */
+  #readingBare<Value>({ state }: Machine, reader: string, run: () => Value): Value {
+    const changedPart = recordState(state.value);
     try {
       return run();
     } finally {
       const path = changedPart();
-      if (path !== undefined)
-        this.#report({ property: "read", text: `${path} was changed by ${reader}` });
+      if (path !== undefined) {
+        const text = `${path} was changed through unsafeBareState by ${reader}`;
+        this.#report({ property: "read", text });
+      }
     }
   }
 

@@ -77,10 +77,12 @@ export class MachineChecks {
     this.#later("faithful-snapshots", { id: idOf(view.slot), slot: view.slot }, async () => {
       if (this.#verified.get(index)?.equals(bytes) === true) return undefined;
       const restored = await this.#restored(bytes);
-      const problem =
-        (await this.#problemOf(bytes, restored, await this.#replays.at(index))) ??
-        (await this.#problemUnderLoad(restored, index)) ??
-        (await this.#problemAfterRestart(index));
+      let problem = await this.#problemOf(bytes, restored, await this.#replays.at(index));
+      // A definition has no snapshot code of its own, and a patch fits only the state for which it was made.
+      if (innerOf(restored) === undefined)
+        problem ??=
+          (await this.#problemUnderLoad(restored, index)) ??
+          (await this.#problemAfterRestart(index));
       if (problem === undefined) this.#verified.set(index, bytes);
       return problem === undefined ? undefined : `has a snapshot at ${index}${problem}`;
     });

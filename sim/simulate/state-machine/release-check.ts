@@ -3,6 +3,7 @@
  *
  * A call can meet the switch at three places: after it has run, before a member parses it, or between the two. In the last case, the new
  * function gets the output of the old schema. Few calls of a run meet the switch, so each earlier one is tried in all three ways, on copies.
+ * All attempts see the same clock, and get the same random numbers.
  */
 
 import { inspect } from "node:util";
@@ -14,6 +15,7 @@ import type {
   CommandInfo,
   Version,
 } from "../../../src/raft/definition/definition.ts";
+import { copy } from "../../../src/raft/definition/draft/copier.ts";
 import { copyOf, kindOf, stepOf } from "../../../src/raft/definition/values.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { Rng } from "../../simulator/util/random.ts";
@@ -33,6 +35,8 @@ interface Effect {
   readonly state: object;
   readonly result: string;
   readonly isRefused?: boolean;
+  /** The same state, for which `upgrade` has got other random numbers. */
+  readonly otherwise?: object;
 }
 
 type Attempt<Value> = { readonly value: Value } | { readonly error: unknown };
@@ -65,22 +69,25 @@ export class ReleaseCheck {
     if (isKept(this.#definition, name)) this.#calls.set(line, new NamedCall(name, input));
   }
 
-  /** Tries a command that is about to run on `state`. `input` is the output of its schema. */
-  problemOf(name: string, input: unknown, state: object, info: CommandInfo): Problem | undefined {
+  /** Tries a command that is about to run on `draft`. `input` is the output of its schema. */
+  problemOf(name: string, input: unknown, draft: object, info: CommandInfo): Problem | undefined {
     const call = this.#calls.get(lineOf(name, input));
     if (call === undefined || info.version !== this.#old.version) return undefined;
     const [old, next, shown] = [this.#old, this.#next, callText(call)];
-    const later = { ...info, version: next.version };
+    const [state, later] = [copy(draft), { ...info, version: next.version }];
     const [byOld, byNext] = [parsed(old, call, info), parsed(next, call, info)];
     const switched = attempt(() => this.#switched(state, later));
     // Other checks name a value that cannot be stored, a bug of `upgrade`, and a bug of the old function.
     if ("error" in byOld || "error" in switched) return undefined;
     const early = attempt(() => effectOf(old, name, state, byOld.value, info));
     if ("error" in early) return undefined;
-    const converted = attempt(() => this.#switched(early.value.state, later));
+    const converted = attempt(() => ({
+      state: this.#switched(early.value.state, later),
+      otherwise: this.#switched(early.value.state, later, "other upgrade"),
+    }));
     if ("error" in converted)
       return thrown("exception", `upgrade has thrown for the state after ${shown}`, converted);
-    const before = { ...early.value, state: converted.value };
+    const before = { ...early.value, ...converted.value };
     const runNext = (output: unknown) =>
       attempt(() => effectOf(next, name, switched.value, output, later));
     // A stricter schema rejects the call.
@@ -106,22 +113,23 @@ export class ReleaseCheck {
     return { property: "version", text: `${place}. Then ${difference}` };
   }
 
-  /** Returns an upgraded copy of a state. */
-  #switched(state: object, info: CommandInfo): object {
+  /** Returns an upgraded copy of a state. `label` chooses the random numbers. */
+  #switched(state: object, info: CommandInfo, label = "upgrade"): object {
     const [{ upgrade, initial }, old] = [this.#next, cloned(state)];
-    const value = upgraded(
-      old,
-      fieldsOf(this.#old.initial),
-      upgrade?.(old as never, info),
-      initial,
-    );
+    const returned =
+      upgrade && seededMeanwhile(new Rng(info.index, label), () => upgrade(old as never, info));
+    const value = upgraded(old, fieldsOf(this.#old.initial), returned, initial);
     return kindOf(value) === "Object" ? { ...cloned(initial), ...value } : value;
   }
 
   #difference(found: Effect, wanted: Effect): string | undefined {
-    const [one, other] = [found.state, wanted.state] as Record<string, unknown>[];
+    const states = [found.state, wanted.state, wanted.otherwise ?? wanted.state];
+    const [one, other, otherwise] = states as Record<string, unknown>[];
+    const ofResult = contrast("the result", found.result, wanted.result);
+    // A row that gets a random id from `upgrade` would have got another one from the new command.
+    const isRandom = (part: unknown, again: unknown) => meaningOf(part) !== meaningOf(again);
     if (kindOf(wanted.state) !== "Object")
-      return contrast("the result", found.result, wanted.result) ?? contrastOf("state", one, other);
+      return ofResult ?? (isRandom(other, otherwise) ? undefined : contrastOf("state", one, other));
     const [oldFields, { initial }] = [fieldsOf(this.#old.initial), this.#next];
     const keepsFields = oldFields.every((field) => Object.hasOwn(initial, field));
     // A field that begins at the switch, such as a new counter, knows nothing of earlier commands.
@@ -131,10 +139,10 @@ export class ReleaseCheck {
       Object.hasOwn(initial, field) &&
       meaningOf(other?.[field]) === meaningOf(Reflect.get(initial, field));
     return Object.keys({ ...one, ...other })
-      .filter((field) => !isAdded(field))
+      .filter((field) => !isAdded(field) && !isRandom(other?.[field], otherwise?.[field]))
       .reduce(
         (text, field) => text ?? contrastOf(`state${stepOf(field)}`, one?.[field], other?.[field]),
-        contrast("the result", found.result, wanted.result),
+        ofResult,
       );
   }
 }
@@ -176,13 +184,15 @@ function effectOf(
 ): Effect {
   const state = cloned(given);
   try {
-    const result = commands.get(name)?.run(state, cloned(input), info);
+    const result = seededMeanwhile(new Rng(info.index, "command"), () =>
+      commands.get(name)?.run(state, cloned(input), info),
+    );
     // The caller gets an error for a promise, but its rejection would end the process.
     if (result instanceof Promise) result.catch(() => undefined);
     return { state, result: meaningOf(result) };
   } catch (error) {
     if (!isRefusal(error)) throw error;
-    return { state, result: `the refusal ${error.code}`, isRefused: true };
+    return { state: given, result: `the refusal ${error.code}`, isRefused: true };
   }
 }
 

@@ -1,7 +1,7 @@
 /**
  * Finds out whether a function has changed a state.
  *
- * Proxies would behave unlike the objects in production. A comparison of texts would miss an object that was frozen, and a field that a
+ * A read with `unsafeBareState` must get the real objects, as in production. A comparison of texts would miss an object that was frozen, and a field that a
  * library hides in it. So the record has the parts of each object, and compares them by identity.
  */
 
@@ -17,9 +17,9 @@ interface Parts {
   readonly rest: readonly unknown[];
 }
 
-/** Records all objects that these roots reach. The returned function names a part that has changed since, such as `state.rows[2].at`. */
-export function recordState(...roots: readonly object[]): () => string | undefined {
-  const paths = new Map<object, () => string>(roots.map((root) => [root, () => "state"]));
+/** Records all objects that a state reaches. The returned function names a part that has changed since, such as `state.rows[2].at`. */
+export function recordState(root: object): () => string | undefined {
+  const paths = new Map<object, () => string>([[root, () => "state"]]);
   const record = new Map<object, Parts>();
   const reach = (part: unknown, path: () => string): void => {
     if (isObject(part) && !paths.has(part)) paths.set(part, path);

@@ -35,6 +35,8 @@ export interface CustomWorkloadParts {
   readonly exchange: Exchange;
   /** Whether a leader can write without a call. */
   readonly leaderWrites: boolean;
+  /** Returns calls that end when the leader has no more commands of its own. */
+  readonly untilRest: () => readonly FinalCall[];
   /** The workload threw an error. */
   readonly onThrow: (error: unknown, client: number) => void;
   /** A call of the workload exceeded `MAX_ACTIONS`. */
@@ -66,6 +68,8 @@ export class CustomWorkload implements Workload<CustomOperation> {
   readonly history: CustomOperation[] = [];
   readonly isNeverSilent: boolean;
   readonly endsInAgreement: boolean;
+  /** `LeaderCommands` limits the wait for `whileLeading` by the number of its commands. */
+  readonly finishMs = 3_600_000;
   readonly #parts: CustomWorkloadParts;
   readonly #calls: PlannedCalls<Client>;
   /** Errors of `propose` and `read` that the workload may throw. */
@@ -97,6 +101,10 @@ export class CustomWorkload implements Workload<CustomOperation> {
 
   callByAll(deadlineMs: number): readonly FinalCall[] {
     return this.#calls.callByAll(deadlineMs);
+  }
+
+  finish(): readonly FinalCall[] {
+    return this.#parts.untilRest();
   }
 
   /** Returns the calls of a script. They are recorded and checked like those of the workload. */

@@ -1,7 +1,13 @@
 /** The result of a batch of seeds: totals, the states that were reached, and the verdict. */
 
 import { plural } from "../util/plural.ts";
-import { GUARANTEES, STATES, STATES_OF_UPKEEP, type State } from "../engine/recorder.ts";
+import {
+  GUARANTEES,
+  STATES,
+  STATES_OF_RUNS,
+  STATES_OF_UPKEEP,
+  type State,
+} from "../engine/recorder.ts";
 import type { Profile } from "../schedule/schedule.ts";
 import type { SeedResult } from "./seed-run.ts";
 import { COUNTED_LIMITS, DEFINITION_LIMITS } from "../schedule/limits.ts";
@@ -43,6 +49,7 @@ const PROFILES_OF_STATE: Readonly<Partial<Record<State, readonly Profile[]>>> = 
   // One in 15 seeds of `members` reaches it, which is too few for a small batch.
   configurationsDropped: [],
   clustersRecovered: ["raft"],
+  ...Object.fromEntries(STATES_OF_RUNS.map((state) => [state, ["definitions"]])),
 };
 
 /**

@@ -13,7 +13,7 @@ import type { ClientNetwork } from "../network/client-link.ts";
 import type { Excuses } from "../safety/excuses.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import type { Limits, Schedule } from "../schedule/schedule.ts";
-import type { Oscillator } from "../engine/clock.ts";
+import type { Oscillator, SimClock } from "../engine/clock.ts";
 import type { State } from "../engine/recorder.ts";
 import type { Actor, Scheduler } from "../engine/scheduler.ts";
 import type { ClientOperation } from "../engine/trace.ts";
@@ -34,12 +34,10 @@ export interface MemberPlace {
   readonly limits: Limits;
   readonly scheduler: Scheduler;
   readonly slot: number;
-  readonly clock: Clock;
+  readonly clock: SimClock;
   readonly store?: TableStore | undefined;
   readonly report?: (property: string, text: string) => void;
   readonly excuses?: Excuses;
-  /** See `SimDisk.powerCuts`. */
-  readonly powerCuts?: number;
 }
 
 /** A new, empty state machine, the handler for clients that connect to its node, and the function that the leader calls. */
@@ -63,6 +61,8 @@ export interface WorkloadWorld<Operation extends ClientOperation> {
   readonly nodeAt: (slot: number) => RaftNode | undefined;
   /** Kills a node that runs, and starts it again. `why` says what the operator does. */
   readonly restart: (slot: number, why: string) => void;
+  /** Adds a command to the trace that a node proposes by itself. */
+  readonly onOwnCall: (slot: number, text: string) => void;
   /** Returns what the checks know about the present cluster. */
   readonly ghost: () => Ghost;
   readonly checks: () => ApplicationChecks<ClientOperation>;

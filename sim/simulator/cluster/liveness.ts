@@ -186,9 +186,7 @@ async function checkTransfer(
 ): Promise<void> {
   const { scheduler, schedule, safety } = simulation;
   const voters = safety.ghost.configuration?.voters.map(({ id }) => safety.ghost.view(id)?.slot);
-  const others = core
-    .filter((slot) => slot !== simulation.leader() && voters?.includes(slot))
-    .filter((slot) => !(differs(simulation, slot) && safety.excuses.allow("changedCode")));
+  const others = core.filter((slot) => slot !== simulation.leader() && voters?.includes(slot));
   if (others.length === 0) return;
   const transferee = new Rng(schedule.seed, "heir").pick(others);
   for (let attempt = 1; attempt <= TRANSFER_ATTEMPTS; attempt += 1) {
@@ -202,12 +200,6 @@ async function checkTransfer(
   }
   const text = `the leadership was transferred to n${transferee + 1} ${TRANSFER_ATTEMPTS} times, but the leader is ${leaderOf(simulation)}`;
   safety.report("transfer-succeeds", text, transferee);
-}
-
-/** Whether a comparison has found that this member's state is wrong. It must then refuse the leadership. */
-function differs({ processes }: Simulation, slot: number): boolean {
-  const { id, verification } = processes[slot]?.node?.status() ?? {};
-  return verification?.members.some((each) => each.id === id && each.mismatches > 0) === true;
 }
 
 /** `members-converge`: these nodes apply all committed entries in time. */
@@ -327,8 +319,6 @@ function heal(simulation: Simulation, core: readonly number[]): void {
   nemesis.freeze();
   // Clients must make progress even if they outnumber the sessions, so this limit stays until each has made a call.
   restoreLimits(simulation.limits, "maxSessions");
-  // From now on, no snapshot is a reason to hand over, so each change of the leader needs a fault.
-  Object.assign(simulation.limits, { longHoldMs: Infinity });
   network.heal();
   clients.healAll();
   network.addresses.correctEndpoints();

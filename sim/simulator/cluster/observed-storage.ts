@@ -62,7 +62,7 @@ export function observedStorage(
       return "nowhere";
     },
     dropAside: async () => undefined,
-    watermark: () => storage.watermark?.(),
+    watermark: () => undefined,
     checkFiles: async () => await storage.checkFiles?.(),
     close: () => storage.close(),
   };

@@ -341,7 +341,6 @@ export class SimProcess {
         store: this.#openState(incarnation),
         report: hooks.onViolation,
         excuses: this.#parts.excuses,
-        powerCuts: this.disk.powerCuts,
       });
       this.release = release;
       const observer = this.#machineObserver(incarnation, observe);

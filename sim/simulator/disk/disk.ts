@@ -16,8 +16,6 @@ export interface SimDisk {
   readonly device: Device;
   /** The content that survives any crash. */
   readonly durable: DurableState;
-  /** Number of crashes that have lost the scratch file. */
-  readonly powerCuts: number;
   /** Name of the missing or damaged record that the process must have noticed when it opened the disk, if there is one. */
   readonly foundAtOpen: string | undefined;
   /** Makes one of the next reads return wrong data, once. The node must notice it and stop. */

@@ -27,7 +27,6 @@ const RENAME: WriteKind = { ...WRITE, sync: false };
 
 export class LogDisk implements SimDisk {
   readonly device: Device;
-  powerCuts = 0;
   readonly #files: Files;
   readonly #log = new DurableLog();
   readonly #damage: LogDamage;

@@ -33,6 +33,16 @@ export const STATES_OF_UPKEEP = [
   "watchesAfterStopAndCrash",
 ] as const;
 
+/** Situations of the leader of a definition. A run is what it gets from running one command, or one batch of them. */
+export const STATES_OF_RUNS = [
+  "runsInParts",
+  "runsInSteps",
+  "runsAbandoned",
+  /** A command has seen a patch that its leader had not applied yet. */
+  "runsAheadOfState",
+  "snapshotsBetweenParts",
+] as const;
+
 /** Situations that a large batch of runs has to reach. If a count stays 0, the simulator no longer tests that situation. */
 export const STATES = [
   "elections",
@@ -52,6 +62,7 @@ export const STATES = [
   "configurationsDropped",
   "clustersRecovered",
   ...STATES_OF_UPKEEP,
+  ...STATES_OF_RUNS,
 ] as const;
 export type State = (typeof STATES)[number];
 

@@ -102,8 +102,13 @@ export type TraceEvent = Stamp &
         /** In the liveness phase, the nodes that must make progress. */
         readonly core: readonly number[];
       }
-    /** A call of an operator, who changes the members, has ended. */
-    | { readonly type: "operator"; readonly node: number; readonly text: string }
+    /** An operator or a script has acted on a node. With `isCall`, the node has proposed a command by itself. */
+    | {
+        readonly type: "operator";
+        readonly node: number;
+        readonly text: string;
+        readonly isCall?: true;
+      }
     | { readonly type: "violation"; readonly violation: Violation }
   );
 

@@ -13,7 +13,7 @@ export function runProfile(schedule: Schedule, hooks: SimulationHooks = {}): Pro
   if (schedule.profile === "definitions")
     return runApplication(new DefinitionsApplication(schedule), schedule, hooks);
   if (schedule.profile === "mistakes")
-    return runApplication(new MistakesApplication(), schedule, hooks);
+    return runApplication(new MistakesApplication(schedule), schedule, hooks);
   return schedule.profile === "raft" || schedule.profile === "platform"
     ? runApplication(raftApplication, schedule, hooks)
     : runSchedule(schedule, hooks);

@@ -32,10 +32,8 @@ const TIMEOUT_MS = 1000;
 /** The codes with which faults can end a task. */
 const FAULTS =
   /^RAFT_(TIMEOUT|CONNECTION_LOST|ABORTED|STOPPED|OVERLOADED|NOT_LEADER|UNAVAILABLE|TRANSFER_FAILED)$/;
-/** Some programs put a value into their state that no backup can contain. */
-const FOREIGN = /^the state cannot be saved, because state\S*(foreign|\[3\])/;
 
-/** Does one task after the other until the faults end. The members must keep their names, and have correct code. */
+/** Does one task after the other until the faults end. The members must keep their names. */
 export async function administer(
   { schedule, scheduler, network, ghost }: WorkloadWorld<DirectCall>,
   checks: AdministratorChecks,
@@ -108,5 +106,5 @@ export async function administer(
 }
 
 function isExpected(error: unknown): boolean {
-  return isRaftError(error) && (FAULTS.test(error.code) || FOREIGN.test(error.message));
+  return isRaftError(error) && FAULTS.test(error.code);
 }

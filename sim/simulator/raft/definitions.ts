@@ -1,15 +1,15 @@
-// @ts-nocheck
 /**
  * The profile `definitions`: the real calls of `replicate`, for a program that the seed draws. Each result, read, watch, snapshot and restored
- * state is compared with `ProgramModel`. In some seeds the program has a release, the members change, or one member has broken code.
+ * state is compared with `ProgramModel`. In some seeds the program has a release, the members change, the commands are slow, their patches go
+ * in parts, or sessions expire.
  */
 
 import { isDeepStrictEqual } from "node:util";
 import { isRaftError } from "../../../src/raft/errors.ts";
-import type { Clock } from "../../../src/raft/interfaces/clock.ts";
-import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
-import { jsonCommand } from "../../../src/raft/definition/commands.ts";
+import { decodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
+import { jsonCommand, MARK } from "../../../src/raft/definition/commands.ts";
 import type { AnyDefinition, AnyRun } from "../../../src/raft/definition/definition.ts";
+import { hasMark } from "../../../src/raft/definition/entries.ts";
 import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
 import { Machine } from "../../../src/raft/definition/machine.ts";
 import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
@@ -29,36 +29,24 @@ import { KIND } from "../engine/scheduler.ts";
 import type { ApplicationChecks } from "../safety/application-checks.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost } from "../safety/ghost.ts";
-import type { Action } from "../schedule/action.ts";
 import { withRollout } from "../schedule/deployment.ts";
 import { generateWith, type GenerateOptions } from "../schedule/generate.ts";
-import { withQuotas, withSmallLimits, withTurns } from "../schedule/limits.ts";
-import { idOf, type Schedule } from "../schedule/schedule.ts";
+import { withQuotas, withSmallLimits } from "../schedule/limits.ts";
+import { idOf, type Limits, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { describeValue, differenceOf, isObject } from "../util/values.ts";
 import { administer } from "./administrator.ts";
+import { copyable } from "./edits.ts";
 import { withoutSessions } from "./metadata-machine.ts";
-import { describeRefusal, FAILED, ProgramModel } from "./program-model.ts";
-import {
-  BAD_UPGRADE,
-  copyable,
-  countOf,
-  describeState,
-  EXPIRY,
-  partsOf,
-  Program,
-  read,
-} from "./program.ts";
-import { SCHEMA, write, type Input, type Name } from "./program.ts";
+import { describeCall, describeRefusal, FAILED, ProgramModel, type Note } from "./program-model.ts";
+import { countOf, describeState, EXPIRY, partsOf, Program, read } from "./program.ts";
+import { SCHEMA, type Input, type Name } from "./program.ts";
 import { NAME, Replicas, type Replica } from "./replicas.ts";
+import type { SeenRun } from "./runs.ts";
 import type { DirectCall, Send } from "./workload.ts";
 
-/** The member that has broken code, until a crash at this time. It is too early for a majority to go on without the others. */
-const [BROKEN_SLOT, MENDED_AT_MS] = [1, 5000];
-/** The digest of a state that broken code has changed. */
-const BROKEN = "broken";
-/** Time in milliseconds that each step of a snapshot, a comparison or a batch takes in a seed with slices. */
-const STEP_MS = 10;
+/** Minimum duration of the faults in milliseconds, in which a release has time for its steps. */
+const MIN_DURATION_MS = 6000;
 /** The position before the first command. */
 const NOTHING = { count: 0, version: 1 };
 /** The codes with which faults can end any call. */
@@ -69,26 +57,34 @@ export function generateForDefinitions(seed: number, options: GenerateOptions): 
   const changesMembers = features.has("members") && rng.chance(500_000);
   const size = changesMembers ? undefined : rng.pick([1, 2, 3, 3, 3, 3, 5]);
   const { nodes = size, operationsPerSecond = 20 } = options;
-  const durationMs = Math.max(options.durationMs ?? 0, MENDED_AT_MS + 1000);
+  const durationMs = Math.max(options.durationMs ?? 0, MIN_DURATION_MS);
   const profile = changesMembers ? "members" : "default";
   const plain = generateWith(seed, profile, { nodes, operationsPerSecond, durationMs });
   const small = features.has("small limits") ? withSmallLimits(withQuotas(plain), "gentle") : plain;
-  const drawn = { ...(features.has("slices") ? withTurns(small) : small), programSeed: seed };
+  const drawn = { ...small, limits: { ...small.limits, ...drawLimits(seed) }, programSeed: seed };
   // The checks describe a single cluster.
   const faults = drawn.faults.filter(({ action }) => action.type !== "new-cluster");
-  let lastId = Math.max(0, ...drawn.faults.map(({ id }) => id));
-  const add = (atMs: number, action: Action) =>
-    faults.push({ id: ++lastId, when: { type: "at", atMs }, action });
-  if (hasBrokenMember(drawn)) {
-    add(MENDED_AT_MS, { type: "crash", target: BROKEN_SLOT, downMs: 20 });
-    if (breaksAtMs(drawn) > 0) add(breaksAtMs(drawn) - 100, { type: "transfer", to: BROKEN_SLOT });
-  }
   // The limits of the liveness phase count election timeouts, and a leader waits 10 seconds for a silent member.
   const electionTimeoutMs = Math.max(500, drawn.raft.electionTimeoutMs ?? 0);
   const raft = { ...drawn.raft, electionTimeoutMs };
   const schedule: Schedule = { ...drawn, profile: "definitions", raft, faults };
   const rollsBack = features.has("rollback") && !changesMembers;
   return features.has("release") ? withRollout(schedule, rollsBack) : schedule;
+}
+
+/** Returns the limits that depend on the program. */
+function drawLimits(seed: number): Partial<Limits> {
+  const [rng, { features }] = [new Rng(seed, "limits of definitions"), new Program(seed)];
+  const sessions = rng.pick<Partial<Limits>>([
+    { sessionTimeoutMs: rng.pick([100, 300, 1500]) },
+    { maxSessions: rng.pick([2, 3]) },
+    { maxResultsPerSession: rng.pick([1, 3]) },
+  ]);
+  return {
+    // Only a program with this feature has no large values.
+    partBytes: rng.pick(features.has("parts") ? [64, 64, 300] : [50_000, 2 ** 20]),
+    ...(features.has("short sessions") && sessions),
+  };
 }
 
 /** The observations of one process. */
@@ -107,7 +103,7 @@ interface Seen {
 type Limit = { readonly signal: AbortSignal | undefined; readonly timeoutMs: number };
 
 export class DefinitionsApplication implements Application<DirectCall> {
-  readonly #replicas = new Replicas((replica) => this.#onReplica(replica));
+  readonly #replicas: Replicas<Note>;
   readonly #program: Program;
   readonly #model: ProgramModel;
   readonly #seen = new Map<Replica, Seen>();
@@ -116,38 +112,58 @@ export class DefinitionsApplication implements Application<DirectCall> {
   readonly #runs = new Set<string>();
   /** The number of commands in the state after the log entries that have ended a batch. */
   readonly #counts = new Map<number, number>();
-  /** The highest version that any member has activated. Without `upgrade`, the model learns of a switch only later. */
-  #activeVersion = 1;
-  /** The most commands, and the highest version, that a caller has seen. */
+  /** The state machines whose `upgrade` has thrown. */
+  readonly #failedUpgrades = new WeakSet<Machine>();
+  /** The most commands that have taken effect, and the highest version, that a caller has seen. */
   readonly #newest = { count: 0, version: 1 };
+  /** The highest position of a command whose caller has its outcome. */
+  #answered = 0;
+  #world!: WorkloadWorld<DirectCall>;
   #ghost!: Ghost;
 
   constructor({ seed, programSeed = seed }: Schedule) {
     this.#program = new Program(programSeed);
     this.#model = new ProgramModel(this.#program, this.#report);
+    this.#replicas = new Replicas({
+      isSlow: this.#program.features.has("slices"),
+      onCommitted: (run) => this.#onCommitted(run),
+      onApply: (slot, { notes }) => {
+        for (const { call } of notes) this.#runs.add(`${idOf(slot)} ${call?.id}`);
+      },
+      onReplica: (replica) => this.#onReplica(replica),
+    });
   }
 
   member(place: MemberPlace): ApplicationMember {
-    const { schedule, slot, scheduler } = place;
-    const hasBrokenCode =
-      hasBrokenMember(schedule) && slot === BROKEN_SLOT && scheduler.nowUs < 1000 * MENDED_AT_MS;
-    const isBroken = () => hasBrokenCode && scheduler.nowUs >= 1000 * breaksAtMs(schedule);
-    const code = codeFor(this.#definitionOf(idOf(slot), isBroken), place, this.#ghost);
-    const member = this.#replicas.member(place, code, (machine) => {
-      if (this.#program.features.has("slices")) slowDown(machine);
-    });
+    const [{ slot }, who] = [place, idOf(place.slot)];
+    const code = codeFor(this.#definitionOf(who, place), place, this.#ghost);
+    const member = this.#replicas.member(place, code);
     const machine = this.#replicas.machines.get(slot) as Machine;
     const restore = machine.restore.bind(machine);
     machine.restore = (chunks) => restore(chunks).then(() => this.#checkView(machine, slot));
+    let revision = machine.revision;
     const observe = (index: number): void => {
-      this.#counts.set(index, countOf(machine.state.value));
-      this.#activeVersion = Math.max(this.#activeVersion, machine.header.version);
+      const { state, header } = machine;
+      if (revision !== machine.revision && header.version > 0)
+        this.#model.checkState("same-state", who, state.value, header.version);
+      revision = machine.revision;
+      // A member of another cluster has other entries at the same indexes.
+      if (this.#world.nodeAt(slot) !== undefined) this.#counts.set(index, countOf(state.value));
       if (index % 4 === 0) this.#checkView(machine, slot);
     };
     return { ...member, observe };
   }
 
-  /** Reads get a copy of the root. It must follow each change, although few reads come before the next one. */
+  #onCommitted({ payload, notes }: SeenRun<Note>): void {
+    if (hasMark(payload, MARK.upgrade)) return this.#model.onSwitch(notes[0]);
+    for (const note of notes as Required<Note>[]) {
+      this.#model.onCommand(note);
+      if (this.#rejected.has(note.call.id))
+        this.#report("correct-results", `call ${note.call.id} was rejected, but is committed`);
+    }
+  }
+
+  /** Reads get a view of the root. It must follow each change, although few reads come before the next one. */
   #checkView(machine: Machine, slot: number): void {
     const seen = machine.answerTo(countOf) as number;
     if (seen !== countOf(machine.state.value))
@@ -155,7 +171,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
   }
 
   workload(world: WorkloadWorld<DirectCall>): Workload<DirectCall> {
-    const { schedule, scheduler, restart } = world;
+    const { schedule, scheduler, restart } = (this.#world = world);
     // Faults can make a node miss its restart, and the cluster rightly refuses a new member with older code.
     const finishRelease = (): void => {
       for (const [slot, { newest }] of this.#replicas.machines)
@@ -163,20 +179,20 @@ export class DefinitionsApplication implements Application<DirectCall> {
     };
     if (schedule.deployAtMs !== undefined)
       scheduler.after(1000 * (schedule.durationMs - 1), KIND.fault, undefined, finishRelease);
-    if (schedule.initialMembers === undefined && !hasBrokenMember(schedule))
+    if (schedule.initialMembers === undefined)
       void administer(world, {
         onAnswer: (who, answer) => this.#checkAnswer(who, remoteAnswer(answer), NOTHING),
         look: (who, slot) => void this.#look(who, world.nodeAt(slot)).catch(ignore),
         onBackup: (who, backup) => this.#checkBackup(who, backup),
       });
-    return this.#replicas.workload(world, this.#send, MENDED_AT_MS);
+    return this.#replicas.workload(world, this.#send);
   }
 
   checks(ghost: Ghost, { nodes }: Schedule): ApplicationChecks<DirectCall> {
     this.#ghost = ghost;
     return {
       duplicates: 0,
-      onCommit: () => undefined,
+      onCommit: () => this.#replicas.onCommit(ghost),
       onApplied: (view, { commands }) => void checkCommitted(ghost, view, commands),
       checkSnapshot: ({ id }, index, chunks) => this.#checkSnapshot(id, index, chunks),
       onInvoke: () => undefined,
@@ -184,7 +200,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
       checkEnd: (_, settled) => {
         const machines = settled.flatMap((slot) => this.#replicas.machines.get(slot) ?? []);
         const able = machines.filter(
-          (each) => each.newest === 2 && each.failedUpgrade?.includes(BAD_UPGRADE) !== true,
+          (each) => each.newest === 2 && !this.#failedUpgrades.has(each),
         );
         for (const [replica, seen] of this.#seen)
           if (machines.includes(replica.machine)) this.#checkRest(replica, seen);
@@ -194,26 +210,25 @@ export class DefinitionsApplication implements Application<DirectCall> {
     };
   }
 
-  #definitionOf(who: string, isBroken: () => boolean): AnyDefinition {
-    const [program, model] = [this.#program, this.#model];
-    let lastState: object | undefined;
+  /** Without a place, the definition only restores snapshots. */
+  #definitionOf(who: string, place?: MemberPlace): AnyDefinition {
+    const program = this.#program;
+    const machine = (): Machine => this.#replicas.machines.get(place?.slot ?? -1) as Machine;
+    /** Tells the model about a run, and returns the time of the wall clock. */
+    const note = (fields: Pick<Note, "info" | "call">): number => {
+      if (place === undefined) throw new TypeError("a restore must run no command");
+      const now = place.clock.wallTime() + place.slot;
+      this.#replicas.onRun(place, { who, now, ...fields });
+      return now;
+    };
     const runOf =
       (name: Name, version: number): AnyRun =>
       (state, given, info) => {
         const input = given as Input;
-        // Only a comparison of the states can tell members apart that throw at the same command.
-        if (isBroken() && input.id % 7 === 3 && input.ending !== "exception") {
-          write(state, "count", countOf(state) + 1);
-          write(state, "digest", BROKEN);
-          throw new TypeError(BROKEN);
-        }
-        if (read(state, "digest") === BROKEN) return write(state, "count", countOf(state) + 1);
-        if (state !== lastState) model.checkState("same-state", who, (lastState = state), version);
-        this.#runs.add(`${who} ${input.id}`);
-        model.onCommand(who, state, name, input, { ...info, version });
-        if (this.#rejected.has(input.id))
-          this.#report("correct-results", `call ${input.id} was rejected, but ${who} applies it`);
-        return program.run(state, input, info);
+        const call = { id: input.id, seen: describeCall(state, name, input) };
+        const now = note({ info: { ...info, version }, call });
+        if (countOf(state) > countOf(machine().state.value)) this.#world.count("runsAheadOfState");
+        return program.run(state, input, info, now);
       };
     const codeOf = (version: number): AnyDefinition => {
       const commands = program.namesIn(version).map((name) => {
@@ -234,10 +249,12 @@ export class DefinitionsApplication implements Application<DirectCall> {
       };
     };
     const upgrade: AnyDefinition["upgrade"] = (state: object, info) => {
-      if (read(state, "digest") === BROKEN) return undefined;
-      const next = program.upgrade(state, info);
-      model.onSwitch(info);
-      return next;
+      try {
+        return program.upgrade(state, info, note({ info }));
+      } catch (error) {
+        this.#failedUpgrades.add(machine());
+        throw error;
+      }
     };
     if (!program.features.has("release")) return codeOf(1);
     return {
@@ -253,7 +270,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
     return (given, info) => {
       const [state, count] = [given as object, countOf(replica.machine.state.value)];
       const [root, before] = seen.root ?? [];
-      const isOldRoot = root === state && before !== count && this.#program.shape === "fields";
+      const isOldRoot = root === state && before !== count;
       if (isOldRoot || countOf(state) !== count)
         this.#report("fresh-reads", `a read on ${who} gets an old root after command ${count}`);
       seen.root = [state, count];
@@ -263,7 +280,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
 
   /** Checks the state that a read gets, and returns a part of it with its description. */
   #select(who: string, state: object, version: number, choice: number): Answer {
-    this.#model.checkState("same-state", `a read on ${who}`, state, version);
+    this.#model.checkView("same-state", `a read on ${who}`, state, version);
     const parts = partsOf(state);
     const part = copyable(parts[choice % parts.length]);
     return { count: countOf(state), version, part, text: describeValue(part) };
@@ -309,7 +326,8 @@ export class DefinitionsApplication implements Application<DirectCall> {
 
   async #write(who: string, replica: Replica, id: number, isRemote: boolean, options: Limit) {
     const { name, input } = this.#program.callOf(id);
-    const [before, own] = [{ ...this.#newest }, replica.machine.header.version || 1];
+    const before = { ...this.#newest, number: this.#answered };
+    const own = replica.machine.header.version || 1;
     const { clock } = replica.member.calls.settings;
     const deadline = clock.now() + options.timeoutMs;
     const isLate = (): boolean => options.signal?.aborted === true || clock.now() + 1 >= deadline;
@@ -321,15 +339,17 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const mayLackResult = (): boolean => !this.#runs.has(`${idOf(replica.slot)} ${id}`) || isLate();
     const outcome = await call.then(describeValue, (error: unknown) => {
       if (isRefusal(error)) return describeRefusal(error);
-      if (isRaftError(error, "RAFT_APPLY_FAILED") && error.outcome === "unknown")
-        return /large result/.test(error.message) && mayLackResult() ? undefined : FAILED;
+      if (isRaftError(error, "RAFT_APPLY_FAILED")) {
+        if (error.outcome === "rejected") return FAILED;
+        if (/large result/.test(error.message) && mayLackResult()) return undefined;
+      }
       if (isRaftError(error) && error.outcome === "rejected") {
         if (this.#model.applied.has(id))
           this.#report("correct-results", `${who} is applied, but rejected`);
         this.#rejected.add(id);
         this.#ghost.onChecked("honest");
       }
-      const versions = [before.version, own, this.#activeVersion, replica.machine.version];
+      const versions = [before.version, own, this.#model.version, replica.machine.version];
       const mayLack = versions.some((each) => !this.#program.namesIn(each).includes(name));
       const isRight =
         (isRaftError(error, "RAFT_INVALID_COMMAND") && input.isInvalid) ||
@@ -337,19 +357,31 @@ export class DefinitionsApplication implements Application<DirectCall> {
       if (isRight && (isRemote || error.outcome === "rejected")) throw error;
       return this.#onError(who, replica, error);
     });
-    const { count = 0, outcome: expected = "no effect" } = this.#model.applied.get(id) ?? {};
-    if (outcome !== undefined && outcome !== expected)
-      this.#report("correct-results", `${who} ends with ${differenceOf(outcome, expected)}`);
-    if (count <= before.count)
-      this.#report(
-        "linearizable-history",
-        `${who} is command ${count}, but began after command ${before.count}`,
-      );
-    this.#onSeen(count);
+    const count = this.#checkOutcome(who, id, outcome, before);
     const seen = this.#seen.get(replica) as Seen;
     if (!isRemote) seen.own = Math.max(seen.own, count);
-    const error = outcome === FAILED ? "RAFT_APPLY_FAILED" : undefined;
-    return { outcome: error ? "unknown" : "ok", error, answer: `is command ${count}` } as const;
+    return outcome === FAILED
+      ? ({ outcome: "rejected", error: "RAFT_APPLY_FAILED" } as const)
+      : ({ outcome: "ok", answer: `leaves ${count} commands` } as const);
+  }
+
+  /**
+   * Compares what a caller has heard with the model, and checks its place in the order. A refusal and a failure have seen a state, too, so no
+   * later call may miss it. Returns the number of commands in that state.
+   */
+  #checkOutcome(who: string, id: number, heard: string | undefined, before: Before): number {
+    const { number = 0, count = 0, outcome = "no effect" } = this.#model.applied.get(id) ?? {};
+    if (heard !== undefined && heard !== outcome)
+      this.#report("correct-results", `${who} ends with ${differenceOf(heard, outcome)}`);
+    const hasEffect = outcome !== FAILED && !outcome.startsWith("refuses with");
+    if (number <= before.number || count - Number(hasEffect) < before.count)
+      this.#report(
+        "linearizable-history",
+        `${who} is at position ${number} and leaves ${count} commands, but began after position ${before.number} and ${before.count} commands`,
+      );
+    this.#answered = Math.max(this.#answered, number);
+    this.#onSeen(count);
+    return count;
   }
 
   #onError(who: string, { member }: Replica, error: unknown): never {
@@ -425,9 +457,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
   }
 
   #checkRest({ machine, slot }: Replica, { watched: last, waitsForVersion, ending }: Seen): void {
-    const [{ state, cause, version }, who] = [machine, `${idOf(slot)} at the end`];
-    if (cause !== undefined)
-      this.#report("members-converge", `${who} is still in doubt: ${cause.problem}`);
+    const [{ state, version }, who] = [machine, `${idOf(slot)} at the end`];
     this.#checkAnswer(who, this.#select(who, state.value, version, 0), this.#model);
     if (read(state.value, "dueAt") !== undefined)
       this.#report("work-finishes", `${who} has a command that whileLeading has never proposed`);
@@ -448,11 +478,12 @@ export class DefinitionsApplication implements Application<DirectCall> {
 
   /** Restores a snapshot twice, and compares it with the model. Then a comparison must tell the two apart if one of them was edited. */
   async #checkSnapshot(who: string, index: number, chunks: readonly Uint8Array[]): Promise<void> {
-    const definition = this.#definitionOf(who, () => false);
+    const definition = this.#definitionOf(who);
     const [one, other] = [new Machine(definition), new Machine(definition)];
     const own = await withoutSessions(inTurn(chunks));
     for (const machine of [one, other]) await machine.restore(inTurn(own));
     if (one.header.version === 0) return;
+    if (isPart(this.#ghost, index)) this.#world.count("snapshotsBetweenParts");
     const [state, place] = [one.state.value, `the snapshot of ${who} at ${index}`];
     this.#model.checkState("faithful-snapshots", place, state, one.version);
     if ((this.#counts.get(index) ?? countOf(state)) !== countOf(state))
@@ -474,7 +505,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
   }
 
   async #checkBackup(who: string, { captured, chunks }: Backup): Promise<void> {
-    const restored = stateMachineOf(this.#definitionOf(who, () => false));
+    const restored = stateMachineOf(this.#definitionOf(who));
     const { stateMachine } = withClients(restored);
     await restoreBackup(stateMachine, { ...captured, chunks: inTurn(chunks) });
     const { state, version, header } = restored.machine;
@@ -492,6 +523,11 @@ export class DefinitionsApplication implements Application<DirectCall> {
 interface Position {
   readonly count: number;
   readonly version: number;
+}
+
+/** What the callers had seen when a write began. */
+interface Before extends Position {
+  readonly number: number;
 }
 
 interface Answer extends Position {
@@ -527,31 +563,11 @@ async function recordsOf(machine: Machine): Promise<string> {
   return text;
 }
 
-function hasBrokenMember({ seed, programSeed = seed, nodes, initialMembers }: Schedule): boolean {
-  return (
-    nodes >= 3 && initialMembers === undefined && new Program(programSeed).features.has("broken")
-  );
-}
-
-/** In half of its seeds, the broken code works until its member leads. */
-function breaksAtMs({ seed, programSeed = seed }: Schedule): number {
-  return programSeed % 2 === 0 ? MENDED_AT_MS / 2 : 0;
-}
-
-/** Makes the state machine's own work take time, so that other events come between its slices. */
-export function slowDown(machine: Supervised): void {
-  const start = machine.start.bind(machine);
-  let workedMs = 0;
-  machine.start = ({ clock, ...host }) => {
-    const slow: Clock = {
-      now: () => clock.now() + (workedMs += STEP_MS),
-      defer: (callback) => void clock.setTimer(STEP_MS, callback),
-      soon: (callback) => clock.soon(callback),
-      setTimer: (delayMs, callback) => clock.setTimer(delayMs, callback),
-      wallTime: () => clock.wallTime(),
-    };
-    start({ ...host, clock: slow });
-  };
+/** Whether the committed entry at this index is a part of a run, and not its last one. */
+function isPart({ golden }: Ghost, index: number): boolean {
+  const entry = golden.at(index)?.entry;
+  const command = entry?.kind === "command" ? decodeSessionCommand(entry.payload) : undefined;
+  return command?.type === "plain" && hasMark(command.payload, MARK.part);
 }
 
 async function* inTurn(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {

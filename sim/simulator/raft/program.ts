@@ -1,11 +1,11 @@
 /**
  * Draws a user's program for `replicate`: the shape of its state, its commands with their schemas, its next version, and the input of each call.
  *
- * A command does what its input says: it edits some part of the state, and then returns, refuses or throws. These functions use nothing of
- * `src`, so the model can run them on a plain state that is never saved, restored or copied.
+ * A command does what its input says: it edits some parts of the state, and then returns, refuses or throws. These functions use nothing of
+ * `src`, so the model can run them on a plain state that is never saved or restored.
  */
 
-import { isDate, isMap, isSet } from "node:util/types";
+import { isMap } from "node:util/types";
 import { crc32 } from "node:zlib";
 import type { CommandInfo } from "../../../src/raft/definition/definition.ts";
 import { Refusal } from "../../../src/raft/util/refusal.ts";
@@ -13,13 +13,16 @@ import type { StandardSchema } from "../../../src/raft/util/schemas.ts";
 import { MILLION, Rng } from "../util/random.ts";
 import { Swarm } from "../util/swarm.ts";
 import { describeValue, isObject, setField, valuesOf } from "../util/values.ts";
+import { change, CHANGES, childrenOf, copied, copyable, lock } from "./edits.ts";
+import { rebuilt, rowsOf, storable } from "./edits.ts";
 import { isPlanned } from "./workload.ts";
 
 const FEATURES = [
   "release",
   "rollback",
   "members",
-  "broken",
+  "parts",
+  "short sessions",
   "slices",
   "small limits",
   "padding",
@@ -28,24 +31,31 @@ const FEATURES = [
   "invalid inputs",
   "failing upgrade",
 ] as const;
-const EDITS = ["replace", "put", "remove", "link", "touch", "lock", "remind", "foreign"] as const;
+/** The edits of which a command can make several. */
+const COMMON_EDITS = [...CHANGES, "replace", "rows", "link"] as const;
+const EDITS = [...COMMON_EDITS, "lock", "remind", "foreign"] as const;
 const ENDINGS = ["nothing", "input", "part", "large", "function", "refusal", "exception"] as const;
 /** The commands, each with the versions that have it. */
 const VERSIONS = { kept: [1, 2], "a name/é": [1, 2], removed: [1], added: [2], unknown: [] };
 /** The fields of the state. In an array, they are its items. */
 const FIELDS = ["count", "digest", "dueAt", "foreign", "padding", "a", "b", "c", "added"] as const;
 const SLOTS = ["a", "b", "c"] as const;
-/** Values that no snapshot may contain. One stays in the state for up to `FOREIGN_FOR` commands. */
-const FOREIGN = [new Rng(1, "a class"), Symbol("id"), { [Symbol("key")]: 1 }, [/x/], () => 0];
-const FOREIGN_FOR = 8;
-/** Maximum number of values in a part of the state that leaves it as a copy. */
-const MAX_COPIED = 5000;
+/** Values that cannot be stored, and so fail their command. */
+const FOREIGN = [
+  new Rng(1, "a class"),
+  Symbol("id"),
+  { [Symbol("key")]: 1 },
+  [/x/],
+  () => 0,
+  Object.assign([1], { name: 1 }),
+];
 
 type Field = (typeof FIELDS)[number];
 export type Name = keyof typeof VERSIONS;
 
 export interface Input {
   readonly id: number;
+  /** The last edit of the command. */
   readonly edit: (typeof EDITS)[number];
   readonly ending: (typeof ENDINGS)[number];
   /** Chooses the parts of the state, and the details of the edit and the ending. */
@@ -94,8 +104,11 @@ export class Program {
     this.#names = new Swarm(seed, "names", Object.keys(VERSIONS) as Name[]);
     this.#edits = new Swarm(seed, "edits", EDITS);
     this.#endings = new Swarm(seed, "endings", ENDINGS);
-    this.#inputValue = valuesOf(seed, { without: ["sparse"] });
-    this.#ownValue = valuesOf(seed);
+    // In tiny parts, a large value would take up the whole run.
+    const sizes = this.features.has("parts") ? { largePpm: 0 } : {};
+    const ownValue = valuesOf(seed, sizes);
+    this.#inputValue = valuesOf(seed, { ...sizes, without: ["sparse"] });
+    this.#ownValue = (own) => storable(ownValue(own));
   }
 
   namesIn(version: number): Name[] {
@@ -116,7 +129,7 @@ export class Program {
       return { name: "kept", input: { id, edit: "put", ending: "input", choice, value } };
     const name = rng.chance(500_000) ? "kept" : this.#names.pick(rng);
     const [edit, drawn] = [this.#edits.pick(rng), this.#endings.pick(rng)];
-    // Each of these costs a snapshot, or a megabyte. They come in runs, so that they also meet each other.
+    // These have no effect, or cost a megabyte. They come in runs, so that they also meet each other.
     const isRare = drawn === "exception" || drawn === "large" || edit === "foreign";
     const usual = { edit: "replace", ending: "part" } as const;
     const isInRun = ((id >> 4) + this.seed) % (drawn === "large" ? 24 : 8) === 0;
@@ -144,59 +157,61 @@ export class Program {
     return root;
   }
 
-  /** The function of all commands. */
-  run(state: object, input: Input, info: CommandInfo): unknown {
+  /** The function of all commands. `now` is the time of the wall clock, which differs between the members and between two attempts. */
+  run(state: object, input: Input, info: CommandInfo, now: number): unknown {
     const rng = new Rng(input.choice, "command");
     const count = countOf(state) + 1;
     write(state, "count", count);
     const digest = Math.imul(Number(read(state, "digest") ?? 0), 31) + input.id + info.version;
-    write(state, "digest", digest | 0);
-    if (count % FOREIGN_FOR === 0 || !isPlanned(input.id)) write(state, "foreign", undefined);
-    const outcome = this.edit(state, input, rng, info.time);
+    write(state, "digest", (digest + now) | 0);
+    for (let left = input.id < 0 ? 0 : rng.pick([0, 0, 1, 3]); left > 0; left -= 1)
+      this.edit(state, { ...input, edit: rng.pick(COMMON_EDITS) }, rng, info.time);
+    this.edit(state, input, rng, info.time);
     const part = copyable(rng.pick(partsOf(state)));
     // Libraries such as immer freeze the root.
-    if (input.edit === "lock" && isThawed(state) && rng.chance(200_000)) Object.freeze(state);
-    if (input.ending === "refusal") throw new Refusal(`NO_${input.id}`, { part });
+    if (input.edit === "lock" && rng.chance(200_000)) Object.freeze(state);
+    if (input.ending === "refusal") throw new Refusal(`NO_${input.id}`, { part, count, now });
     // oxlint-disable-next-line typescript/only-throw-error -- Users throw anything.
     if (input.ending === "exception") throw rng.pick([new TypeError("a bug"), "a bug", undefined]);
-    if (input.ending === "function") return { outcome, run: () => count };
-    if (input.ending === "large") return `${count}`.padEnd(rng.pick([20_000, 600_000, 1_100_000]));
+    if (input.ending === "function") return { run: () => count };
+    const lengths = this.features.has("parts") ? [500, 5000] : [20_000, 600_000, 1_100_000];
+    if (input.ending === "large") return `${count}`.padEnd(rng.pick(lengths));
     if (input.ending === "input") return copyable(input);
-    return input.ending === "part" ? rng.pick([part, [outcome, part, info]]) : undefined;
+    return input.ending === "part" ? rng.pick([part, [count, now, part, info]]) : undefined;
   }
 
-  /** Changes a part of the state. Returns whether that was allowed. */
-  edit(state: object, { id, edit, value: given }: Input, rng: Rng, time: number): boolean {
+  /** Changes a part of the state. */
+  edit(state: object, { id, edit, value: given }: Input, rng: Rng, time: number): void {
     const value = rng.chance(700_000) ? given : this.#ownValue(rng);
-    const parts = partsOf(state);
+    const [parts, slot] = [partsOf(state), rng.pick(SLOTS)];
     const objects = parts.filter(isObject);
     if (edit === "remind") write(state, "dueAt", id < 0 ? undefined : time + rng.below(300));
     else if (edit === "foreign") write(state, "foreign", rng.pick(FOREIGN));
-    else if (edit === "replace" || objects.length === 0) write(state, rng.pick(SLOTS), value);
-    else if (edit === "link" && rng.chance(300_000)) write(state, rng.pick(SLOTS), rng.pick(parts));
-    else
-      try {
-        change(rng.pick(objects), edit, edit === "link" ? rng.pick(objects) : value, rng);
-      } catch {
-        return false;
-      }
-    return true;
+    else if (edit === "rows") write(state, slot, rowsOf(rng));
+    else if (edit === "replace" || objects.length === 0) write(state, slot, value);
+    else if (edit === "lock") lock(rng.pick(objects), rng);
+    else if (edit === "link" && rng.chance(300_000)) write(state, slot, rng.pick(parts));
+    else if (edit === "link") change(rng.pick(objects), "put", rng.pick(objects), rng);
+    else if (edit === "rebuild" && rng.chance(700_000))
+      write(state, slot, rebuilt(read(state, slot), value, rng));
+    else {
+      // The collections in the slots are the largest ones.
+      const whole = read(state, slot);
+      change(isObject(whole) && rng.chance(400_000) ? whole : rng.pick(objects), edit, value, rng);
+    }
   }
 
-  /** The function `upgrade`. It can throw after it has changed the state, unless a foreign value rules out the undo. */
-  upgrade(state: object, { index }: CommandInfo): object | undefined {
+  /** The function `upgrade`. It can throw after it has changed the state. */
+  upgrade(state: object, { index }: CommandInfo, now: number): object | undefined {
     const rng = new Rng(index, "upgrade");
     const input = this.callOf(index).input;
-    this.edit(state, { ...input, edit: rng.pick(["put", "remove", "touch"]) }, rng, 0);
-    write(state, "digest", index);
-    if (this.features.has("failing upgrade") && index % 2 === 0 && !read(state, "foreign"))
-      throw new TypeError(BAD_UPGRADE);
+    this.edit(state, { ...input, edit: rng.pick(CHANGES) }, rng, 0);
+    write(state, "digest", (index + now) | 0);
+    if (this.features.has("failing upgrade") && index % 2 === 0) throw new TypeError("a bug");
     if (this.upgradeKind === "in place" || this.shape !== "fields") return undefined;
     return { ...state, added: input.value };
   }
 }
-
-export const BAD_UPGRADE = "a bug of upgrade";
 
 export function parsed(input: Input): Input {
   return { ...input, parsed: (input.parsed ?? 0) + 1 };
@@ -220,19 +235,25 @@ export function countOf(state: object): number {
 /** The digests of the paddings, which never change. */
 const paddings = new WeakMap<object, number>();
 
-/** Describes a state exactly. */
-export function describeState(state: object): string {
+/** Returns the digest of the padding of a state. */
+export function paddingOf(state: object): number {
   const padding = read(state, "padding") ?? [];
-  const digest = paddings.get(padding) ?? crc32(describeValue(padding, true));
-  paddings.set(padding, digest);
-  const fields = FIELDS.map((field) => (field === "padding" ? digest : read(state, field)));
+  return paddings.getOrInsertComputed(padding, () => crc32(describeValue(padding, true)));
+}
+
+/** Describes a state exactly, without its padding. */
+export function describeState(given: object): string {
+  // The copy is not locked, unlike the maps and sets of a view.
+  const state = copyOfState(given);
+  const fields = FIELDS.map((field) => (field === "padding" ? 0 : read(state, field)));
   const keys = isMap(state) ? [...state.keys()] : Object.keys(state);
   return describeValue([state.constructor?.name, keys, fields], true);
 }
 
-/** Whether a frozen root of this kind is replaced by a copy. */
-export function isThawed(state: object): boolean {
-  return Array.isArray(state) || state.constructor === Object;
+/** Returns a copy that keeps shared objects and cycles. It shares the padding with the original. */
+export function copyOfState(state: object): object {
+  const padding = read(state, "padding");
+  return copied(state, new Map([[padding, padding]])) as object;
 }
 
 /** Returns the slots, and their first parts at every depth. */
@@ -241,70 +262,4 @@ export function partsOf(state: object): unknown[] {
   for (const part of parts)
     if (parts.size < 60) for (const inner of childrenOf(part).slice(-5)) parts.add(inner);
   return [...parts];
-}
-
-/** Returns a value if it can be copied. A cycle cannot, and shared objects can make a copy huge. */
-export function copyable(value: unknown): unknown {
-  let left = MAX_COPIED;
-  const fits = (item: unknown, depth: number): boolean =>
-    (left -= 1) > 0 && depth < 120 && childrenOf(item).every((each) => fits(each, depth + 1));
-  return fits(value, 0) ? value : "too large";
-}
-
-/** Returns a deep copy in which no object is shared or locked. */
-export function copied(value: unknown): unknown {
-  if (!isObject(value)) return value;
-  if (value instanceof Uint8Array) return Uint8Array.prototype.slice.call(value);
-  if (isDate(value)) return structuredClone(value);
-  if (isSet(value)) return new Set(Array.from(value, copied));
-  if (isMap(value)) return new Map(Array.from(value, (entry) => entry.map(copied) as [0, 0]));
-  const prototype = Object.getPrototypeOf(value) as object | null;
-  const copy = Array.isArray(value) ? value.slice() : (Object.create(prototype) as object);
-  for (const [key, item] of Object.entries(value)) setField(copy, key, copied(item));
-  return copy;
-}
-
-function childrenOf(value: unknown): unknown[] {
-  if (!isObject(value) || value instanceof Uint8Array) return [];
-  if (isMap(value)) return [...value].flat();
-  return isSet(value) ? [...value] : Object.values(value);
-}
-
-/** Throws if the target is locked. */
-function change(target: object, edit: Input["edit"], value: unknown, rng: Rng): void {
-  if (target instanceof Uint8Array) return void target.fill(rng.below(256), -1);
-  if (isDate(target)) return void target.setTime(rng.below(1000));
-  if (edit === "lock") return lock(target, rng);
-  const keys: unknown[] = isMap(target) || isSet(target) ? [...target.keys()] : Object.keys(target);
-  const isNew = keys.length === 0 || (edit !== "touch" && edit !== "remove" && rng.chance(500_000));
-  const fresh = Array.isArray(target) ? target.length : rng.pick(["a", "z", 5, "__proto__"]);
-  const key = isNew ? fresh : rng.pick(keys);
-  if (isSet(target)) {
-    if (edit === "remove") target.delete(key);
-    else target.add(value);
-    return;
-  }
-  if (isMap(target)) {
-    if (edit === "remove") target.delete(key);
-    else target.set(key, value);
-    return;
-  }
-  const fields = target as Record<string, unknown>;
-  if (edit === "remove") delete fields[String(key)];
-  else if (Object.hasOwn(target, String(key))) fields[String(key)] = value;
-  else setField(target, String(key), value);
-}
-
-function lock(target: object, rng: Rng): void {
-  const likeImmer = (): object => {
-    if (isMap(target) || isSet(target))
-      for (const name of ["set", "add", "clear", "delete"])
-        Object.defineProperty(target, name, { value: refuseChange });
-    return Object.freeze(target);
-  };
-  rng.pick<(item: object) => object>([Object.preventExtensions, Object.seal, likeImmer])(target);
-}
-
-function refuseChange(): never {
-  throw new TypeError("frozen");
 }

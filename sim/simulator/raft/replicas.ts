@@ -1,5 +1,4 @@
-// @ts-nocheck
-/** The members of `replicate` in a run: their state machines, their calls, and an operator who does what their status advises. */
+/** The members of `replicate` in a run: their state machines, their calls, and the order in which their runs are committed. */
 
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
@@ -7,7 +6,8 @@ import { withClients } from "../../../src/raft/client/index.ts";
 import type { AnyDefinition } from "../../../src/raft/definition/definition.ts";
 import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
 import type { Machine } from "../../../src/raft/definition/machine.ts";
-import type { Supervised } from "../../../src/raft/interfaces/extension.ts";
+import type { Clock } from "../../../src/raft/interfaces/clock.ts";
+import type { Runner, Supervised } from "../../../src/raft/interfaces/extension.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import { DefinitionCalls, MemberCalls } from "../../../src/raft/replicate/calls.ts";
 import type {
@@ -21,23 +21,19 @@ import type {
 import { Oscillator, SimClock } from "../engine/clock.ts";
 import { KIND } from "../engine/scheduler.ts";
 import { SimClientLink } from "../network/client-link.ts";
-import { idOf } from "../schedule/schedule.ts";
+import type { Ghost } from "../safety/ghost.ts";
 import { Rng } from "../util/random.ts";
+import { Runs, type SeenRun } from "./runs.ts";
 import { DirectWorkload, type DirectCall, type Send } from "./workload.ts";
 
 /** The name of each simulated definition. */
 export const NAME = "rows";
 
-/** Time in milliseconds between two looks of the operator, and for which a piece of advice must stand before it is followed. */
-const [LOOK_MS, ADVICE_DELAY_MS] = [250, 1500];
+/** Time in milliseconds that each command, and each step of a snapshot or a comparison, takes on a slow member. */
+const STEP_MS = 10;
+/** Time in milliseconds between two attempts to compare the states at the end. */
+const RETRY_MS = 250;
 const MAX_BURST = 8;
-
-const SILENT = /answers no clients|is being repaired/;
-const START = /Start (\w+) with the code that it ran/;
-const REPAIR =
-  /(If only \w+ is right, )?run "quorate repair \w+ --from (\w+)", and after that give/;
-const QUARANTINE = /if the majority is right, run "quorate repair \w+"\. If \w+ is right, run/;
-const ACCEPT = /QUORATE_ACCEPT_FAILURE=((\d+)-(\d+)-\w+)/;
 
 /** One process of a member. */
 export interface Replica {
@@ -49,34 +45,28 @@ export interface Replica {
   readonly client: RaftClient;
 }
 
-export class Replicas {
+export interface ReplicasParts<Note> {
+  /** Whether the work of the state machines takes time, so that other events come between its steps. */
+  readonly isSlow: boolean;
+  /** Gets each committed run once, in the order of the log, before any member has applied it. */
+  readonly onCommitted: (run: SeenRun<Note>) => void;
+  /** Gets each run that a member is about to apply. */
+  readonly onApply?: (slot: number, run: SeenRun<Note>) => void;
+  readonly onReplica?: (replica: Replica) => void;
+}
+
+export class Replicas<Note> {
   /** The state machine with which each node has last started. */
   readonly machines = new Map<number, Machine>();
-  /** For each time that the operator has given up commands, the number of the first one. */
-  readonly acceptedFrom: number[] = [];
+  readonly #parts: ReplicasParts<Note>;
   readonly #replicas = new Map<RaftNode, Replica>();
-  readonly #onReplica: (replica: Replica) => void;
-  readonly #wrongCodes: readonly string[];
-  /** The release of each node, and the one before it unless the operator has gone back already. */
-  readonly #codes: { readonly code: string; readonly former?: string }[] = [];
-  readonly #acceptFailure = new Map<number, string>();
-  /** The status of each node, and the time since which it stands. */
-  readonly #advice = new Map<number, { readonly text: string; readonly sinceUs: number }>();
+  readonly #runs = new Runs<Note>();
+  readonly #committed = new WeakSet<SeenRun<Note>>();
+  #scanned = 0;
+  #world: WorkloadWorld<DirectCall> | undefined;
 
-  /** If the advice leaves a choice, the operator does not choose a member or a release with one of `wrongCodes`. */
-  constructor(onReplica: (replica: Replica) => void, wrongCodes: readonly string[] = []) {
-    this.#onReplica = onReplica;
-    this.#wrongCodes = wrongCodes;
-  }
-
-  /** Returns the name of the release with which a node starts. */
-  codeOf(slot: number): string {
-    return this.#codes[slot]?.code ?? "right";
-  }
-
-  /** Gives a node another release for its next start. */
-  deploy(slot: number, code: string): void {
-    if (code !== this.codeOf(slot)) this.#codes[slot] = { code, former: this.codeOf(slot) };
+  constructor(parts: ReplicasParts<Note>) {
+    this.#parts = parts;
   }
 
   of(node: RaftNode | undefined): Replica | undefined {
@@ -84,27 +74,44 @@ export class Replicas {
   }
 
   /** Implements `Application.member`. */
-  member(
-    { slot, clock, limits }: MemberPlace,
-    definition: AnyDefinition,
-    prepare: (machine: Supervised) => void,
-  ): ApplicationMember {
-    const acceptFailure = this.#acceptFailure.get(slot);
-    const stateMachine = stateMachineOf({ ...definition, acceptFailure }, limits);
-    this.machines.set(slot, stateMachine.machine);
-    prepare(stateMachine.extension?.supervised as Supervised);
-    return withClients(stateMachine, { clock }) as ApplicationMember;
+  member({ slot, clock, limits }: MemberPlace, definition: AnyDefinition): ApplicationMember {
+    const defined = stateMachineOf(definition, limits);
+    const { runner, supervised } = defined.extension ?? {};
+    this.machines.set(slot, defined.machine);
+    if (this.#parts.isSlow) slowDown(supervised as Supervised);
+    this.#runs.watch(runner as Runner, { onEnd: (run, isLogged) => this.#count(run, isLogged) });
+    // A member can apply an entry in the step in which it commits it, and the golden log grows only at the end of that step.
+    const apply: typeof defined.apply = (entries) => {
+      for (const run of entries.flatMap((entry) => this.#runs.endedBy(entry) ?? [])) {
+        this.#onCommitted(run);
+        this.#parts.onApply?.(slot, run);
+      }
+      return defined.apply(entries);
+    };
+    const { sessionTimeoutMs, maxSessions, maxResultsPerSession } = limits;
+    const options = { clock, sessionTimeoutMs, maxSessions, maxResultsPerSession };
+    return withClients({ ...defined, apply }, options) as ApplicationMember;
   }
 
-  /** Implements `Application.workload`. The operator begins at `fromMs`. */
-  workload(world: WorkloadWorld<DirectCall>, send: Send, fromMs: number): Workload<DirectCall> {
+  /** Must be called by each command and by `upgrade`. Reports a function that runs anywhere else than in a leader's run. */
+  onRun({ clock, report }: MemberPlace, note: Note): void {
+    if (!this.#runs.note(note)) report?.("applied-once", "runs a command that is in the log");
+    if (this.#parts.isSlow) clock.block(STEP_MS);
+  }
+
+  /** Implements `ApplicationChecks.onCommit`. */
+  onCommit({ golden }: Ghost): void {
+    while (this.#scanned < golden.lastIndex) {
+      const entry = golden.at((this.#scanned += 1))?.entry;
+      const run = entry?.kind === "command" ? this.#runs.endedBy(entry) : undefined;
+      if (run !== undefined) this.#onCommitted(run);
+    }
+  }
+
+  /** Implements `Application.workload`. */
+  workload(world: WorkloadWorld<DirectCall>, send: Send): Workload<DirectCall> {
     const direct = new DirectWorkload(world, send, true);
-    const rng = new Rng(world.schedule.seed, "advice");
-    const look = (): void => {
-      this.#look(world, rng);
-      world.scheduler.after(1000 * LOOK_MS, KIND.fault, undefined, look);
-    };
-    world.scheduler.after(1000 * fromMs, KIND.fault, undefined, look);
+    this.#world = world;
     return {
       history: direct.history,
       // Sessions and comparisons write by themselves.
@@ -114,29 +121,34 @@ export class Replicas {
       start: () => direct.start(),
       burst: (slot, count) => direct.burst(slot, Math.min(count, MAX_BURST)),
       callByAll: (deadlineMs) => direct.callByAll(deadlineMs),
-      finish: () => [this.#lastStep(world)],
+      finish: () => [this.#compare(world)],
     };
   }
 
-  /** Keeps comparing the states, and succeeds when all members have answered clients for a while. So each piece of advice must have worked. */
-  #lastStep(world: WorkloadWorld<DirectCall>): FinalCall {
-    const { scheduler } = world;
-    const call = { client: 0, outcome: undefined as "ok" | undefined, error: undefined, doubt: "" };
-    const look = (calmSinceUs: number): void => {
-      const silent = [...this.#advice.values()].find(({ text }) => SILENT.test(text));
-      this.#verify(world);
-      call.doubt = silent?.text ?? call.doubt;
-      const sinceUs = silent === undefined ? calmSinceUs : scheduler.nowUs;
-      if (scheduler.nowUs > sinceUs + 2000 * ADVICE_DELAY_MS) call.outcome = "ok";
-      else scheduler.after(1000 * LOOK_MS, KIND.fault, undefined, () => look(sinceUs));
+  #onCommitted(run: SeenRun<Note>): void {
+    if (this.#committed.has(run)) return;
+    this.#committed.add(run);
+    this.#parts.onCommitted(run);
+  }
+
+  #count({ entries, steps }: SeenRun<Note>, isLogged: boolean): void {
+    if (entries.length > 1) this.#world?.count("runsInParts");
+    if (steps > 1) this.#world?.count("runsInSteps");
+    if (!isLogged) this.#world?.count("runsAbandoned");
+  }
+
+  /** Lets the members compare their states. `no-false-divergence` checks the verdict. */
+  #compare({ scheduler, nodeAt }: WorkloadWorld<DirectCall>): FinalCall {
+    const doubt = "the members cannot compare their states";
+    const call = { client: 0, outcome: undefined as "ok" | undefined, error: undefined, doubt };
+    const retry = (): void => void scheduler.after(1000 * RETRY_MS, KIND.fault, undefined, attempt);
+    const attempt = (): void => {
+      const leader = [...this.machines.keys()].map(nodeAt).find((node) => node?.isLeader);
+      if (leader === undefined) return retry();
+      leader.verify().then(() => (call.outcome = "ok"), retry);
     };
-    look(scheduler.nowUs);
+    retry();
     return call;
-  }
-
-  #verify({ nodeAt }: WorkloadWorld<DirectCall>): void {
-    const leader = [...this.machines.keys()].map(nodeAt).find((node) => node?.isLeader);
-    leader?.verify().catch(ignore);
   }
 
   #connect(
@@ -170,73 +182,22 @@ export class Replicas {
     const calls = new DefinitionCalls(member, machine);
     const replica = { slot, member, machine, calls, client: new RaftClient(client) };
     this.#replicas.set(node, replica);
-    this.#onReplica(replica);
-  }
-
-  /** Follows at most one piece of advice, which has stood for a while. */
-  #look(world: WorkloadWorld<DirectCall>, rng: Rng): void {
-    const { nowUs } = world.scheduler;
-    // The liveness phase stops some nodes for good, and has no time for a repair that waits for one of them.
-    const untilEndMs = world.schedule.durationMs - nowUs / 1000;
-    if (untilEndMs >= 0 && untilEndMs < ADVICE_DELAY_MS) return;
-    const slots = Array.from({ length: world.schedule.nodes }, (_, slot) => slot);
-    for (const slot of rng.shuffled(slots)) {
-      const text = world.nodeAt(slot)?.status().waitingFor ?? "";
-      const before = this.#advice.get(slot);
-      if (before?.text !== text) this.#advice.set(slot, { text, sinceUs: nowUs });
-      else if (
-        nowUs >= before.sinceUs + 1000 * ADVICE_DELAY_MS &&
-        this.#follow(world, slot, text, rng)
-      )
-        return this.#advice.clear();
-    }
-  }
-
-  /** Takes the first way out that is left in the status of a node. Returns whether there was one. */
-  #follow(world: WorkloadWorld<DirectCall>, slot: number, text: string, rng: Rng): boolean {
-    const [start, repair, accept] = [START, REPAIR, ACCEPT].map((each) => each.exec(text));
-    const [named, source] = [slotOf(start?.[1]), slotOf(repair?.[2])];
-    const { former } = this.#codes[named] ?? {};
-    const mayBeRight = (each: number) => !this.#wrongCodes.includes(this.codeOf(each));
-    if (former !== undefined && !this.#wrongCodes.includes(former) && world.nodeAt(named)) {
-      this.#codes[named] = { code: former };
-      world.restart(named, `starts ${idOf(named)} with the code "${former}"`);
-    } else if (repair && (repair[1] === undefined || mayBeRight(source)))
-      this.#repair(world, slot, source);
-    else if (QUARANTINE.test(text)) {
-      const others = [...this.machines.keys()].filter(
-        (each) => each !== slot && world.nodeAt(each),
-      );
-      const sources = others.filter(mayBeRight);
-      const isCanary = mayBeRight(slot) && others.some((n) => this.codeOf(n) !== this.codeOf(slot));
-      if (sources.length > 0 && (!isCanary || rng.chance(500_000)))
-        this.#repair(world, slot, rng.pick(sources));
-      else if (mayBeRight(slot)) for (const other of others) this.#repair(world, other, slot);
-    } else if (accept && mayBeRight(slot)) {
-      this.#acceptFailure.set(slot, accept[1] as string);
-      if (accept[3] !== "0") this.acceptedFrom.push(Number(accept[2]));
-      world.ghost().excuses.record("accepted failure");
-      world.restart(slot, `gives up ${accept[3]} commands from command ${accept[2]} on`);
-    } else return false;
-    return true;
-  }
-
-  /** Gives a node the state of another one, and then its code. */
-  #repair(world: WorkloadWorld<DirectCall>, slot: number, from: number): void {
-    const onRepaired = (): void => {
-      if (this.codeOf(slot) === this.codeOf(from)) return this.#verify(world);
-      this.deploy(slot, this.codeOf(from));
-      world.restart(slot, `gives ${idOf(slot)} the code of ${idOf(from)} after its repair`);
-    };
-    void world
-      .nodeAt(slot)
-      ?.repair({ from: [idOf(from)] })
-      .then(() => world.scheduler.after(0, KIND.fault, undefined, onRepaired), ignore);
+    this.#parts.onReplica?.(replica);
   }
 }
 
-function ignore(): void {}
-
-function slotOf(name: string = ""): number {
-  return Number(name.slice(1)) - 1;
+/** Makes the state machine's own work take time, so that other events come between its slices. */
+function slowDown(machine: Supervised): void {
+  const start = machine.start.bind(machine);
+  let workedMs = 0;
+  machine.start = ({ clock, ...host }) => {
+    const slow: Clock = {
+      now: () => clock.now() + (workedMs += STEP_MS),
+      defer: (callback) => void clock.setTimer(STEP_MS, callback),
+      soon: (callback) => clock.soon(callback),
+      setTimer: (delayMs, callback) => clock.setTimer(delayMs, callback),
+      wallTime: () => clock.wallTime(),
+    };
+    start({ ...host, clock: slow });
+  };
 }

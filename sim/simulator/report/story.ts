@@ -16,7 +16,7 @@ const MAX_LINES = 24;
 const RANK = { minor: 0, client: 1, log: 2, candidacy: 3, role: 4, call: 5, fault: 6 } as const;
 
 /** The user's own checks. The calls explain their failures better than the events of Raft do. */
-const ABOUT_CALLS = new Set(["invariant", "atEnd", "scenario", "stuck"]);
+const ABOUT_CALLS = new Set(["invariant", "atEnd", "scenario", "stuck", "restless"]);
 
 interface Line {
   readonly timeUs: number;
@@ -130,7 +130,11 @@ class StoryBuilder {
       case "fault":
         return this.#onFault(event);
       case "operator":
-        return this.#add(event, "fault", `on ${idOf(event.node)}, ${event.text}`);
+        return this.#add(
+          event,
+          event.isCall ? "client" : "fault",
+          `on ${idOf(event.node)}, ${event.text}`,
+        );
       case "damage":
         return this.#add(event, "fault", damageText(event.node, event));
       case "fault-end":

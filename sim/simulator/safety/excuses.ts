@@ -40,10 +40,6 @@ export const EXCUSES = {
   otherRelease: [],
   /** The checks of a cluster at rest are left out, because a call has not ended. */
   openCall: [],
-  /** An acknowledged command is gone, because the operator has accepted its failure. */
-  acceptedFailure: ["accepted failure"],
-  /** States or answers differ, because code has changed without a version and does not throw. */
-  changedCode: ["changed code"],
 } as const;
 export type Excuse = keyof typeof EXCUSES;
 

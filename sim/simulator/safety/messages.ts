@@ -151,7 +151,7 @@ export class MessageChecks {
     if (isRot && verification.outcome !== "equal") return;
     if (verification.outcome === "equal") this.#ghost.onChecked("compared");
     const differ = verification.outcome === "different" || verification.outcome === "no-majority";
-    if (differ && !this.#ghost.excuses.allow("changedCode"))
+    if (differ)
       this.#ghost.report("no-false-divergence", describeVerification(verification), view.slot);
   }
 

@@ -64,14 +64,6 @@ const SCARCE = {
   attendance: [1],
 } as const;
 
-/** The limits of long snapshots. In a seed with slices, the walk of a small state takes about 50 ms. */
-const TURNS = {
-  longHoldMs: [0, 0, 70],
-  handOverRestMs: [500, 5000],
-  turnWaitMs: [300, 3000, 3000],
-  turnWaitBytes: [1000, 1_000_000],
-} as const;
-
 /** No caller may notice these. */
 const GENTLE = {
   maxInFlight: [1, 3],
@@ -145,7 +137,8 @@ const GENTLE = {
 
 /** The limits that a large batch must reach. `generate.ts` shrinks the options of the nodes. */
 export const COUNTED_LIMITS: readonly string[] = [
-  ...Object.keys({ ...HARSH, ...SCARCE, ...GENTLE }),
+  // The state `runsInParts` stands for this limit.
+  ...Object.keys({ ...HARSH, ...SCARCE, ...GENTLE }).filter((name) => name !== "partBytes"),
   ..."maxProposals maxProposalBytes maxReads maxMessages maxMessageBytes".split(" "),
   ..."maxInflightAppends maxInflightBytes maxUncommittedBytes maxPendingReads".split(" "),
   ..."maxWritesInFlight maxAppendBytes maxApplyBytes maxTailBytes".split(" "),
@@ -153,7 +146,7 @@ export const COUNTED_LIMITS: readonly string[] = [
 ];
 
 /** Only the state machine of a definition has these limits, and the profile `default` runs the store. */
-export const DEFINITION_LIMITS: readonly string[] = [...Object.keys(TURNS), "batchResultsLength"];
+export const DEFINITION_LIMITS: readonly string[] = ["patchBytesInFlight", "batchResultsLength"];
 
 /** Counts the limits at which a leader is. The core is pure, so it cannot count them itself. */
 export function countLimitsOf(state: Readonly<RaftState>): void {
@@ -240,13 +233,6 @@ export function withSmallLimits(schedule: Schedule, kind?: "gentle"): Schedule {
     snapshot.everyEntries &&= Math.max(30, snapshot.everyEntries);
   }
   return { ...schedule, snapshot, limits };
-}
-
-/** Shrinks all limits of long snapshots, so that the members of `replicate` take turns with short ones. */
-export function withTurns(schedule: Schedule): Schedule {
-  const rng = new Rng(schedule.seed, "generate turns");
-  const drawn = Object.entries(TURNS).map(([name, all]) => [name, rng.pick<number>(all)] as const);
-  return { ...schedule, limits: { ...schedule.limits, ...Object.fromEntries(drawn) } };
 }
 
 /** Lets the data of some nodes reach their quota for a while, in a sixth of the seeds. */

@@ -5,6 +5,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 import { simulate } from "../../../sim/simulate/index.ts";
 import {
+  copy,
   defineState,
   isRefusal,
   jsonCommand,
@@ -37,51 +38,69 @@ test("a correct definition passes, with typed commands, results and reads", asyn
   expect(answered).toBeGreaterThan(0);
 });
 
-test.each([1, 2, 3])("a counter outside of the state is found with seed %i", async (seed) => {
-  const running = simulate({
-    seed,
-    shrinkRuns: 0,
-    stateMachine() {
-      let next = 0;
-      return jsonState({
-        name: "test",
-        initial: { id: 0 },
-        commands: { next: (state) => void (state.id = ++next) },
-      });
+const stamps = defineState({
+  name: "stamps",
+  initial: { rows: new Map<string, { at: Date; luck: number }>(), tries: 0 },
+  commands: {
+    stamp(state, isRefused: boolean) {
+      const [id, row] = [crypto.randomUUID(), { at: new Date(), luck: Math.random() }];
+      state.rows.set(id, row);
+      state.tries += 1;
+      return isRefused ? refuse() : { id, row };
     },
-    workload: ({ propose }) => propose(jsonCommand("next")),
-    invariant: ({ stateMachine }) => expect(stateMachine.query().id).toBeGreaterThan(0),
-  });
-
-  await expect(running).rejects.toThrow("variables outside of the state");
+  },
 });
 
-test("the report shows a difference at the end of a long state, also without faults", async () => {
-  const running = simulate({
-    ...SHORT,
-    profile: "calm",
+test("commands that use the clock and random numbers, or refuse after a change, pass under faults", async () => {
+  const { answered, restarts } = await simulate({
+    durationMs: 1500,
+    runs: 3,
     shrinkRuns: 0,
-    stateMachine() {
-      let next = 0;
-      const initial = { a: "a".repeat(300), id: 0 };
-      return jsonState({
-        name: "test",
-        initial,
-        commands: { next: (state) => void (state.id = ++next) },
+    stateMachine: stamps,
+    async workload({ propose, read }) {
+      const { id, row } = await propose("stamp", false);
+      expect(await read(({ rows }) => rows.get(id))).toEqual(row);
+      await propose("stamp", true).catch((error) => {
+        if (!isRefusal(error, "NO")) throw error;
       });
     },
-    workload: ({ propose }) => propose(jsonCommand("next")),
+    invariant: ({ state }) => expect(state.tries).toBe(state.rows.size),
   });
 
-  await expect(running).rejects.toThrow(/restarts from the snapshot.*state.id is \d+ instead of/);
+  expect(answered).toBeGreaterThan(0);
+  expect(restarts).toBeGreaterThan(0);
+});
+
+test("atEnd gets each command once as it was proposed, also if its patch goes in parts", async () => {
+  expect.hasAssertions();
+
+  await simulate({
+    seed: 1,
+    profile: "calm",
+    members: 1,
+    durationMs: 300,
+    callsPerSecond: 5,
+    shrinkRuns: 0,
+    stateMachine: {
+      name: "texts",
+      initial: { text: "", count: 0 },
+      commands: {
+        fill: (state, length: number) => void (state.text = `${++state.count}`.padEnd(length)),
+      },
+    },
+    workload: ({ propose }) => propose("fill", 1_200_000),
+    atEnd({ commands, stateMachines }) {
+      const { count = 0 } = [...stateMachines.values()][0]?.query() ?? {};
+      const texts = commands.map(({ payload }) => Buffer.from(payload).toString());
+      expect(count).toBeGreaterThan(0);
+      expect(texts).toEqual(Array.from({ length: count }, () => "\nfill\t1200000"));
+    },
+  });
 });
 
 test.each<[string, (list: unknown[], input: object) => unknown]>([
-  ["state[0] is an instance of RegExp", (list) => list.push(/a/)],
-  [
-    'add {"n":1} has changed the state, and then refused with NO',
-    (list) => list.push(1) && refuse(),
-  ],
+  ['state: add {"n":1} has failed: state[0] is an instance of RegExp', (list) => list.push(/a/)],
+  ['state: add {"n":1} has failed: result is a function', () => refuse],
   ["the command add has a bug", () => JSON.parse("{")],
 ])("the report says that %s, after some progress and with plain JSON", async (text, add) => {
   const write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
@@ -91,7 +110,7 @@ test.each<[string, (list: unknown[], input: object) => unknown]>([
     ...SHORT,
     shrinkRuns: 2,
     stateMachine: { name: "test", initial: [] as unknown[], commands: { add } },
-    workload: ({ propose }) => propose("add", { n: 1 }),
+    workload: ({ propose }) => propose("add", { n: 1 }).catch(() => undefined),
   });
 
   await expect(running).rejects.toThrow(text);
@@ -137,22 +156,29 @@ test("a reducer as a command fails, and passes with the advice", async () => {
   await run((state, input) => Object.assign(state, reducer({ ...state }, input)));
 });
 
-const readSorted = (method: "sort" | "toSorted") =>
+const readSorted = (method: "sort" | "toSorted", unsafeBareState: boolean) =>
   simulate({
     ...CALM,
     durationMs: 500,
     stateMachine: { ...list, initial: Array.from({ length: 6000 }, (_, n) => 6000 - n) },
     async workload({ propose, read }) {
-      await read((state) => (state as number[])[method]((a, b) => a - b)[0]);
+      await read((state) => (state as number[])[method]((a, b) => a - b)[0], { unsafeBareState });
       await propose("push", 1);
     },
   });
 
 test("a read that sorts a large state fails, and passes with the advice", async () => {
-  await expect(readSorted("sort")).rejects.toThrow(
-    /^read: state\[0\] was changed by read \(state\) => .*\n.*toSorted/,
+  await expect(readSorted("sort", false)).rejects.toThrow(
+    /^read: a change of the state was tried by read \(state\) => .*\n.*toSorted/,
   );
-  await readSorted("toSorted");
+  await readSorted("toSorted", false);
+});
+
+test("a read that sorts the bare state fails with the path, and passes with the advice", async () => {
+  await expect(readSorted("sort", true)).rejects.toThrow(
+    /^read: state\[0\] was changed through unsafeBareState by read \(state\) => .*\n.*toSorted/,
+  );
+  await readSorted("toSorted", true);
 });
 
 const counter = {
@@ -162,14 +188,14 @@ const counter = {
 };
 const change = (state: object): undefined => void Object.assign(state, { total: -1 });
 
-test("a read that changes the copy of the root fails, also if it throws and the workload catches that", async () => {
+test("a read that tries to write fails, also if the workload catches its error", async () => {
   const running = simulate({
     ...CALM,
     stateMachine: counter,
-    workload: ({ read }) => read((state) => change(state) ?? refuse()).catch(() => undefined),
+    workload: ({ read }) => read(change).catch(() => undefined),
   });
 
-  await expect(running).rejects.toThrow("read: state.total was changed by read");
+  await expect(running).rejects.toThrow("read: a change of the state was tried by read");
 });
 
 test.each(["query", "whileLeading"])("a %s that changes the state fails", async (name) => {
@@ -179,10 +205,10 @@ test.each(["query", "whileLeading"])("a %s that changes the state fails", async 
     workload: ({ read }) => read(),
   });
 
-  await expect(running).rejects.toThrow(`read: state.total was changed by ${name}`);
+  await expect(running).rejects.toThrow(`read: a change of the state was tried by ${name}`);
 });
 
-test("a read gets plain objects, and a new root after each change", async () => {
+test("a read gets a new root after each change", async () => {
   const totals = new WeakMap<object, number>();
 
   const { answered } = await simulate({
@@ -191,7 +217,7 @@ test("a read gets plain objects, and a new root after each change", async () => 
     async workload({ propose, read }) {
       const total = await propose("add");
       const remembered = await read((state) => {
-        if (!totals.has(state)) totals.set(state, structuredClone(state).total);
+        if (!totals.has(state)) totals.set(state, copy(state).total);
         return totals.get(state);
       });
       expect(remembered).toBeGreaterThanOrEqual(total);
@@ -224,6 +250,36 @@ test("whileLeading runs as a part of a definition, and as an option", async () =
     workload: ({ propose }) => propose(jsonCommand("push", 1)),
     atEnd,
   });
+});
+
+const countdown = (step: number) => ({
+  name: "countdown",
+  initial: { left: 0 },
+  commands: {
+    add: (state: { left: number }) => void (state.left += 2),
+    take: (state: { left: number }, n: number) => void (state.left -= n),
+  },
+  whileLeading: ({ left }: { left: number }) =>
+    left === 0 ? undefined : (["take", step] as const),
+});
+
+test("a whileLeading that works off a backlog passes, and one that never comes to rest fails", async () => {
+  const run = (step: number) =>
+    simulate({ ...CALM, stateMachine: countdown(step), workload: ({ propose }) => propose("add") });
+
+  await run(1);
+  await expect(run(0)).rejects.toThrow(/^restless: whileLeading never comes to rest: .* take 0\n/);
+});
+
+test("the story of a violation shows the commands of whileLeading", async () => {
+  const running = simulate({
+    ...CALM,
+    stateMachine: countdown(1000),
+    workload: ({ propose }) => propose("add"),
+    invariant: ({ state }) => state.left >= 0,
+  });
+
+  await expect(running).rejects.toThrow(/^invariant: [^]*on n\d, whileLeading proposes take 1000/);
 });
 
 test.each<[string, unknown]>([

@@ -224,6 +224,55 @@ test("a new counter and a random default do not change the meaning of a command"
   expect(answered).toBeGreaterThan(0);
 });
 
+test("the clock and random numbers in a command and in upgrade do not change the meaning of a command", async () => {
+  type Row = { at: Date; luck: number };
+  const previous = defineState({
+    name: "rows",
+    initial: { rows: [] as Row[], last: 0 },
+    commands: { add: (state) => void state.rows.push({ at: new Date(), luck: Math.random() }) },
+  });
+  const releaseWith = (step: number) =>
+    simulate({
+      ...CALM,
+      stateMachine: {
+        name: "rows",
+        version: 2,
+        previous,
+        initial: { rows: [] as (Row & { id: string })[], last: 0 },
+        upgrade: ({ rows, last }) => ({
+          rows: rows.map((row) => ({ ...row, id: crypto.randomUUID() })),
+          last,
+        }),
+        commands: {
+          add(state) {
+            state.rows.push({ at: new Date(), luck: Math.random(), id: crypto.randomUUID() });
+            state.last += step;
+          },
+        },
+      },
+      workload: ({ propose }) => propose("add"),
+    });
+
+  await releaseWith(0);
+  await expect(releaseWith(1)).rejects.toThrow("state.last is 1 instead of 0");
+});
+
+test("a refusal after a change has the same meaning as one before it", async () => {
+  const previous = { ...v1, commands: { sell: (_: object, __: number): number => refuse() } };
+  const sell: Sell = (state, euros) => addCents(state, euros) && refuse();
+
+  const { answered } = await simulate({
+    ...CALM,
+    stateMachine: { ...v2, previous, commands: { ...v2.commands, sell } },
+    async workload({ propose }) {
+      await propose("sell", 3).catch(() => undefined);
+      await propose("sellCents", 1);
+    },
+  });
+
+  expect(answered).toBeGreaterThan(0);
+});
+
 test("changed takes only a name that both versions have", async () => {
   await expect(release(addCents, ["reset" as "sell"])).rejects.toMatchObject({
     code: "RAFT_INVALID_OPTION",

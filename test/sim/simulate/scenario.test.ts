@@ -100,16 +100,24 @@ test("a member without data does not reject a name that only its own version lac
     await expect(member.propose("add", 1)).rejects.toMatchObject({ code: "RAFT_NOT_LEADER" });
   }));
 
-test("a read that changes the state fails a scenario @slow", async () => {
-  const { message } = await failureOf(
-    scenario(
-      { stateMachine: { ...sum, initial: { total: 0, last: { at: 0 } } } },
-      async (cluster) =>
-        (await cluster.leader()).read(({ last }) => Object.assign(last, { at: 1 })),
-    ),
-  );
-  expect(message).toMatch(/^read: state.last.at was changed by read/);
-});
+test.each([
+  [false, /^read: a change of the state was tried by read/],
+  [true, /^read: state.last.at was changed through unsafeBareState by read/],
+])(
+  "a read that writes fails a scenario, with unsafeBareState %s @slow",
+  async (unsafeBareState, text) => {
+    const { message } = await failureOf(
+      scenario(
+        { stateMachine: { ...sum, initial: { total: 0, last: { at: 0 } } } },
+        async (cluster) =>
+          (await cluster.leader()).read(({ last }) => Object.assign(last, { at: 1 }), {
+            unsafeBareState,
+          }),
+      ),
+    );
+    expect(message).toMatch(text);
+  },
+);
 
 test("the store runs new modules after restarts, and a failure lists the calls of db @slow", async () => {
   const { story, cause } = await failureOf(
@@ -165,27 +173,21 @@ test.each<[string, (cluster: ScenarioCluster) => unknown]>([
   expect(message).toContain(`stuck: after 2000 ms, the script still waits for ${what}`);
 });
 
-test("a clock in a command is reported with its path, and in the same way for the same seed @slow", async () => {
-  const initial = { users: new Map<string, { at: number }[]>() };
-  const visit = (state: typeof initial, user: string) =>
-    void state.users.set(user, [{ at: Date.now() }]);
-  const run = async (seed: number) =>
-    (
-      await failureOf(
-        scenario(
-          { stateMachine: { name: "visits", initial, commands: { visit } }, seed },
-          async (cluster) => (await cluster.leader()).propose("visit", "ann"),
-        ),
-      )
-    ).message;
+test("an acknowledged date stays after restarts with other clocks and other code @slow", async () => {
+  const visits = (shift: number) => ({
+    name: "visits",
+    initial: { at: 0 },
+    commands: { visit: (state: { at: number }) => (state.at = Date.now() + shift) },
+  });
 
-  const message = await run(1);
-
-  expect(message).toMatch(
-    /^same-state: .*: state.users.get\('ann'\)\[0\].at is \d+ instead of \d+\n.*Date.now/,
-  );
-  expect(message).not.toContain("snapshot");
-  expect(await run(1)).toBe(message);
+  await scenario({ stateMachine: visits(0) }, async (cluster) => {
+    const at = await (await cluster.leader()).propose("visit");
+    for (const member of cluster.members) {
+      cluster.setClock(member, { offsetMs: 60_000 });
+      await cluster.restart(member, { stateMachine: visits(7) });
+    }
+    for (const member of cluster.members) expect(await member.read()).toEqual({ at });
+  });
 });
 
 test("the story of a failed invariant lists all calls that led to it @slow", async () => {
@@ -204,16 +206,13 @@ test("the story of a failed invariant lists all calls that led to it @slow", asy
 });
 
 test("the story of a long script ends with its last calls and faults @slow", async () => {
-  const stateMachine = {
-    ...sum,
-    commands: { add: (state: { total: number }, n: number) => void (state.total = Date.now() + n) },
-  };
   const { story } = await failureOf(
-    scenario({ stateMachine }, async (cluster) => {
+    scenario({ stateMachine: sum }, async (cluster) => {
       for (let n = 0; n < 13; n += 1) await cluster.restart(await cluster.leader());
       const leader = await cluster.leader();
       await leader.propose("add", 1);
       await cluster.crash(leader);
+      throw new Error("the end");
     }),
   );
   expect(story).toMatch(/calls propose add 1\n[^]*n\d crashes/);

@@ -36,12 +36,3 @@ test.each<[string, (parts: ReturnType<typeof newState>) => unknown]>([
 
   expect(changedPart()).toBe(path);
 });
-
-test("a change of an object is found if only the second root reaches it", () => {
-  const state = { total: 0 };
-  const changedPart = recordState({ ...state }, state);
-
-  state.total = 1;
-
-  expect(changedPart()).toBe("state.total");
-});

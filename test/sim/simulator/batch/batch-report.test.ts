@@ -116,7 +116,7 @@ test("300 usual seeds fail if they miss a limit, and fewer only count it", () =>
   expect(verdictWithout(["rangeBytes"], { profile: "raft", runs: 300 })).toBe("ok");
 });
 
-test.each(["turnWaitMs", "batchResultsLength"])(
+test.each(["patchBytesInFlight", "batchResultsLength"])(
   "the profile mistakes must reach %s, because the profile default runs no definition",
   (limit) => {
     expect(verdictWithout([limit], { profile: "default", runs: 300 })).toBe("ok");
