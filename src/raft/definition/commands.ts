@@ -5,7 +5,8 @@
  * which no JSON begins.
  */
 
-import { RaftError, rejection } from "../errors.ts";
+import { isPromise } from "node:util/types";
+import { isError, RaftError, rejection } from "../errors.ts";
 import type { Outcome, RaftErrorCode } from "../errors.ts";
 import { DECODE_RESULT } from "../interfaces/state-machine.ts";
 import { format, isObject } from "../util/check-options.ts";
@@ -114,4 +115,21 @@ export function resultFrom(line: string): unknown {
 export function describeThrown(error: unknown): string {
   const message = isObject(error) ? error["message"] : error;
   return (typeof message === "string" ? message : format(error)).slice(0, 1000).toWellFormed();
+}
+
+/** Returns the result of a user's function. If it is a promise, marks it as handled: an unhandled rejection would end the process. @internal */
+export function observed(value: unknown): unknown {
+  if (isObject(value) && isPromise(value)) value.catch(() => undefined);
+  return value;
+}
+
+/** Replaces a thrown value that throws when it is read, such as a revoked draft of immer. That second exception would stop the member. @internal */
+export function readable(error: unknown): unknown {
+  try {
+    for (const part of [error, isRefusal(error), isError(error) && error.stack])
+      describeThrown(part);
+    return error;
+  } catch {
+    return "a value that cannot be read";
+  }
 }

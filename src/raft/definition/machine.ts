@@ -10,14 +10,13 @@ import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Notifier, Wait, Waits } from "../interfaces/waiting.ts";
 import { atLimit, BOUNDS, type Bounds } from "../util/bounds.ts";
-import { commandFrom, describeThrown, lineOf, MARK, NOT_JSON } from "./commands.ts";
+import { commandFrom, describeThrown, lineOf, MARK, NOT_JSON, observed } from "./commands.ts";
 import { assertFits, versionOf, versionsOf } from "./definition.ts";
 import type { AnyDefinition, Outline, Version } from "./definition.ts";
 import type { Patch } from "./draft/patch.ts";
 import { Views } from "./draft/views.ts";
 import { bufferOf, decodeStart, hasMark, linesOf, partOf } from "./entries.ts";
 import { HeldState } from "./held-state.ts";
-import { observed } from "./runner.ts";
 import { copyOf, MAX_DIGITS } from "./values.ts";
 
 /** All that a snapshot has besides the state and the parts. */
@@ -139,11 +138,16 @@ export class Machine {
     return this.#changes.wait("");
   }
 
+  /** Repeats the queries that wait for `nextChange`. */
+  wakeReads(): void {
+    this.#changes.notify("");
+  }
+
   /** Must be called after each change of the state. */
   onChanged(): void {
     this.revision += 1;
     this.views.forget();
-    this.#changes.notify("");
+    this.wakeReads();
     this.#waits.onChange();
   }
 
@@ -255,8 +259,8 @@ export class Machine {
         results.push(line.slice(line.indexOf("\t") + 1));
         continue;
       }
-      const item = JSON.parse(line) as Patch | Outline | string;
-      if (typeof item === "string") this.#waits.notify(item);
+      const item = JSON.parse(line) as Patch | Outline | string | null;
+      if (typeof item === "string" || item === null) this.#waits.notify(item);
       else if ("version" in item) this.assertFits((next = item));
       else {
         const holder = { state: state.value };

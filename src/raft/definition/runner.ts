@@ -8,16 +8,16 @@
  * earlier entries of the same leader. If its own entry is committed, then so are they (section 5.3 of the paper).
  */
 
-import { isPromise } from "node:util/types";
 import type { LogIndex, Term } from "../core/types.ts";
 import { isError } from "../errors.ts";
 import type { Run, Runner, RunPlace } from "../interfaces/extension.ts";
-import { recordNotifications } from "../interfaces/waiting.ts";
+import { recordNotifications, type Subject } from "../interfaces/waiting.ts";
 import { atLimit } from "../util/bounds.ts";
-import { isObject, putField, sizeOf } from "../util/check-options.ts";
+import { putField, sizeOf } from "../util/check-options.ts";
 import { privateText } from "../util/logging.ts";
 import { isRefusal } from "../util/refusal.ts";
 import { commandFrom, describeThrown, errorLine, MARK, NOT_JSON, resultLine } from "./commands.ts";
+import { observed, readable } from "./commands.ts";
 import { outlineOf, upgraded, type CommandInfo, type Version } from "./definition.ts";
 import { Draft } from "./draft/draft.ts";
 import { growthOf } from "./draft/growth.ts";
@@ -156,7 +156,7 @@ export class CommandRunner implements Runner {
     info: CommandInfo,
     endsAt: number,
   ) {
-    const [results, subjects]: [string[], string[]] = [[], []];
+    const [results, subjects]: [string[], Subject[]] = [[], []];
     do {
       const [line, index] = [lines[from + results.length], info.index + from + results.length];
       results.push(line ? this.#command(draft, line, { ...info, index }, subjects) : "");
@@ -179,7 +179,7 @@ export class CommandRunner implements Runner {
   }
 
   /** Returns the line of a command. Adds the subjects that it has notified to `subjects`, unless it has no effect. */
-  #command(draft: Draft, line: string, info: CommandInfo, subjects: string[]): string {
+  #command(draft: Draft, line: string, info: CommandInfo, subjects: Subject[]): string {
     const machine = this.#machine;
     const command = commandFrom(line, "logged");
     if (command === undefined)
@@ -267,23 +267,6 @@ export class CommandRunner implements Runner {
 /** Returns a run that logs this payload as it is. */
 export function unchanged(payload: Uint8Array): Run {
   return { step: () => [payload], shrinks: () => true, end: () => undefined };
-}
-
-/** Returns the result of a user's function. If it is a promise, marks it as handled: an unhandled rejection would end the process. */
-export function observed(value: unknown): unknown {
-  if (isObject(value) && isPromise(value)) value.catch(() => undefined);
-  return value;
-}
-
-/** Replaces a thrown value that throws when it is read, such as a revoked draft of immer. That second exception would stop the member. */
-export function readable(error: unknown): unknown {
-  try {
-    for (const part of [error, isRefusal(error), isError(error) && error.stack])
-      describeThrown(part);
-    return error;
-  } catch {
-    return "a value that cannot be read";
-  }
 }
 
 function isSuccess(result: string): boolean {

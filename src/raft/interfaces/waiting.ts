@@ -3,8 +3,11 @@
 /** Resumes a waiting query. If `answer` is given, the node answers with its result. Otherwise the node calls `query` again. */
 type Wake = (answer: (() => unknown) | undefined) => void;
 
+/** A notified subject. A program in JavaScript can also pass other values, which the log cannot name. They become `null`. @internal */
+export type Subject = string | null;
+
 /** Collects the notified subjects while the leader runs a command of a definition. */
-let recorded: string[] | undefined;
+let recorded: Subject[] | undefined;
 
 /**
  * The value that a query returns if it has no answer yet. The query then waits until the state machine wakes it or the caller gives up.
@@ -104,7 +107,8 @@ export class Notifier {
    * on every member when that command takes effect.
    */
   notify(subject: string): void {
-    if (recorded !== undefined) return void recorded.push(subject);
+    if (recorded !== undefined)
+      return void recorded.push(typeof subject === "string" ? subject : null);
     const waits = this.#waits.size === 0 ? undefined : this.#waits.get(subject);
     if (waits === undefined) return;
     this.#waits.delete(subject);
@@ -116,14 +120,14 @@ export class Notifier {
     return this.#waits.get(subject)?.size ?? 0;
   }
 
-  /** @internal */
-  get isEmpty(): boolean {
-    return this.#waits.size === 0;
+  /** The subjects for which a query waits. @internal */
+  get subjects(): ReadonlyMap<string, unknown> {
+    return this.#waits;
   }
 }
 
 /** Runs a command whose changes are not committed yet. It wakes no query, and the subjects that it notifies are added to `subjects`. @internal */
-export function recordNotifications<Result>(subjects: string[], run: () => Result): Result {
+export function recordNotifications<Result>(subjects: Subject[], run: () => Result): Result {
   recorded = subjects;
   try {
     return run();
@@ -144,13 +148,15 @@ export class Waits {
     if (wait.notifier === undefined) this.#others.add(wait);
     else this.#notifiers.add(wait.notifier);
     if (this.#notifiers.size + this.#others.size < this.#limit) return;
-    for (const each of this.#notifiers) if (each.isEmpty) this.#notifiers.delete(each);
+    for (const each of this.#notifiers) if (each.subjects.size === 0) this.#notifiers.delete(each);
     for (const each of this.#others) if (each.isOver) this.#others.delete(each);
     this.#limit = 64 + 2 * (this.#notifiers.size + this.#others.size);
   }
 
-  notify(subject: string): void {
-    for (const notifier of this.#notifiers) notifier.notify(subject);
+  notify(subject: Subject): void {
+    for (const notifier of this.#notifiers)
+      for (const each of subject === null ? notifier.subjects.keys() : [subject])
+        notifier.notify(each);
   }
 
   /** Repeats the queries that have named no subject. */

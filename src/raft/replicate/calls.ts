@@ -16,11 +16,11 @@ import { RaftClient } from "../client/client.ts";
 import type { Batcher, CallLimits, WriteConditions } from "../client/operation.ts";
 import type { CallOptions, ReadOptions } from "../client/options.ts";
 import type { LogIndex } from "../core/types.ts";
-import { codeOf, isRaftError, rejection, type RaftError } from "../errors.ts";
+import { isRaftError, rejection, type RaftError } from "../errors.ts";
 import { errorLine, MARK, resultFrom } from "../definition/commands.ts";
 import type { Machine } from "../definition/machine.ts";
 import { withBareState } from "../definition/draft/views.ts";
-import { copyOf, fromText, toText } from "../definition/values.ts";
+import { copyOf, fromText } from "../definition/values.ts";
 import { NodeCall } from "../node/call.ts";
 import type { RaftNode } from "../node/node.ts";
 import type { Consistency } from "../node/reads.ts";
@@ -29,17 +29,13 @@ import { orReject } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";
 import type { StateReadOptions } from "./options.ts";
-
-type Select = (state: unknown, info: unknown) => unknown;
+import { Watch, Watches, type Select } from "./watches.ts";
 
 /** Time in milliseconds between two attempts of a read while there is no leader. */
 const RETRY_MS = 20;
 
 /** Time in milliseconds for which a large result is kept for its caller. */
 const KEEP_MS = 60_000;
-
-/** A watch runs `select` at most once in `minMs`. Each run delays all watches by `rest` times its duration, to which `ownMs` of overhead is added. */
-const WATCH = { minMs: 10, rest: 4, ownMs: 0.05, maxRestMs: 5000 };
 
 /** Returns the error for the calls of a member that `cause` has stopped. */
 export function stoppedBy(cause: RaftError): RaftError {
@@ -147,11 +143,14 @@ export class DefinitionCalls {
   /** The results for which their batch had no room, by their keys. The log of this member has them, too. */
   readonly #kept = new Map<string, { readonly line: string; readonly at: number }>();
   #wasReady = false;
-  #watchesRestUntil = -Infinity;
+  readonly #watches: Watches;
 
   constructor(member: MemberCalls, machine: Machine) {
     this.#member = member;
     this.#machine = machine;
+    this.#watches = new Watches(machine, member.calls.settings.clock, (query, signal) =>
+      this.#poll(query, { signal }),
+    );
     const own = randomHex(member.calls.settings.random);
     this.#batched = { batcher: batcherOf(own) };
     machine.keep = (sender, key, line) => {
@@ -270,25 +269,12 @@ export class DefinitionCalls {
   async *#values(select: Select, scope: Scope, given?: AbortSignal): AsyncGenerator<unknown, void> {
     const [machine, { node, calls }] = [this.#machine, this.#member];
     const { signal } = scope.endWith(given).endWith(calls.closing);
-    let [revision, lookedAt, last] = [-1, -Infinity, ""];
-    const look: Select = (state, info) => {
-      if (revision === machine.revision) return machine.nextChange();
-      [revision, lookedAt] = [machine.revision, this.#now];
-      const text = toText("answer", select(state, info));
-      const restMs = Math.min(WATCH.rest * (this.#now - lookedAt + WATCH.ownMs), WATCH.maxRestMs);
-      this.#watchesRestUntil = Math.max(this.#watchesRestUntil, this.#now) + restMs;
-      return text;
-    };
+    const watch = new Watch(machine, select);
     try {
-      last = (await this.read(look, { signal })) as string;
-      yield fromText(last, "trusted");
+      await this.read(watch.look, { signal });
       for (;;) {
-        await scope.sleep(Math.max(this.#watchesRestUntil, lookedAt + WATCH.minMs) - this.#now);
-        const text = await this.#poll(look, { signal }).catch((error: unknown) => {
-          if (codeOf(error) !== "RAFT_OVERLOADED") throw error;
-          lookedAt = this.#now;
-        });
-        if (typeof text === "string" && text !== last) yield fromText((last = text), "trusted");
+        yield fromText(watch.text, "trusted");
+        await this.#watches.nextOf(watch, scope);
       }
     } catch (error) {
       if (!scope.hasEnded || node.failure !== undefined) throw node.failure ?? error;

@@ -221,6 +221,22 @@ test("a watch yields the present value and each new one, and a slow consumer get
   expect([(await waiting).value, (await settle(totals.next())).value]).toEqual([[2], [4]]);
 });
 
+test("5,000 watches share their reads, and ended ones do not delay the one that remains @slow", async () => {
+  const { at, settle, propose, clock } = await membersOf<Total>(counter);
+  const watches = Array.from({ length: 5000 }, (_, n) => at(1).watch(({ total }) => total > n));
+  for (const each of watches) await settle(each.next());
+  const [first, ...others] = watches.map((each) => each.next());
+  await clock.advance(100);
+  await settle(Promise.all(watches.slice(1).map(async (each) => each.return?.())));
+  const startedAt = clock.now();
+
+  await propose(1, "add", 1);
+
+  expect(await settle(first as Promise<unknown>)).toEqual({ done: false, value: true });
+  expect(clock.now() - startedAt).toBeLessThan(30);
+  expect((await Promise.all(others)).every(({ done }) => done)).toBe(true);
+});
+
 test("a watch sees a state that has come as a snapshot @slow", async () => {
   const machines: Machine[] = [];
   const { at, settle, propose } = await membersWith<Total>(

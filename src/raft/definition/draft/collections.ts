@@ -67,7 +67,7 @@ class StateMap extends Map<unknown, unknown> {
   constructor(backing: Backing) {
     super();
     this.#backing = backing;
-    super.set(UNCLONABLE, 0);
+    Map.prototype.set.call(this, UNCLONABLE, 0);
     Object.freeze(this);
   }
 
@@ -140,7 +140,7 @@ class StateSet extends Set<unknown> {
   constructor(backing: Backing) {
     super();
     this.#backing = backing;
-    super.add(UNCLONABLE);
+    Set.prototype.add.call(this, UNCLONABLE);
     Object.freeze(this);
   }
 
@@ -206,3 +206,15 @@ for (const name of Object.getOwnPropertyNames(Set.prototype))
         return Reflect.apply(Reflect.get(Set.prototype, name) as Function, new Set(this), given);
       },
     });
+
+// In sloppy mode, a frozen object ignores `map[key] = value` without an error. But the assignment first looks for a setter in its prototypes.
+for (const { prototype } of [StateMap, StateSet]) {
+  const set = (_: object, key: string | symbol): never => {
+    const kind = prototype.constructor.name;
+    throw new TypeError(
+      `a ${kind} of the state cannot store the field ${String(key)}: use its methods`,
+    );
+  };
+  const parent = Object.create(Object.getPrototypeOf(prototype) as object) as object;
+  Object.setPrototypeOf(prototype, new Proxy(parent, { set }));
+}

@@ -3,6 +3,7 @@
  * code, so a later command cannot change a constant through it. The copy keeps order, shared objects and cycles, at any depth.
  */
 
+import { isDeepStrictEqual } from "node:util";
 import { isObject, putField } from "../../util/check-options.ts";
 import { emptyOf, fieldOf, isBytes, keysOf, kindOf, leafToJson, stepOf } from "../values.ts";
 import { copyOfOpaque, HOLE, indexOf, isOpaque, MAX_HOLES, type Opaque } from "./contents.ts";
@@ -44,6 +45,14 @@ export function pathOf(place: Place): string {
   return (
     (typeof each.key === "string" ? each.key : "state") + steps.toReversed().slice(0, 20).join("")
   );
+}
+
+/** Calls `refuse` if a date or bytes have a field of their own, which a copy would lack. @internal */
+export function checkOpaque(value: Opaque, kind: string, refuse: (problem: string) => never): void {
+  keysOf(value, kind, refuse);
+  // This comparison finds the named fields without making a string of each index.
+  if (ArrayBuffer.isView(value) && !isDeepStrictEqual(value, value.subarray()))
+    refuse(`is a ${kind} with a named field, which cannot be stored`);
 }
 
 /** @internal */
@@ -90,7 +99,8 @@ export class Copier {
     const { source, copy: made, kind } = task;
     this.#parent = task.parent;
     this.#key = task.key;
-    const keys = keysOf(source, kind, this.#refuse);
+    if (isOpaque(kind)) checkOpaque(source as Opaque, kind, this.#refuse);
+    const keys = isOpaque(kind) ? undefined : keysOf(source, kind, this.#refuse);
     if (keys !== undefined) return this.#fillFields(task, keys);
     if (isBytes(kind)) this.bytes.push({ ...task, source: source as Uint8Array });
     else if (Array.isArray(made))

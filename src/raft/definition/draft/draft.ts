@@ -13,11 +13,10 @@
  */
 
 import { isObject } from "../../util/check-options.ts";
-import { keysOf } from "../values.ts";
 import { wasBypassed } from "./collections.ts";
 import { copyOfOpaque, isSameOpaque, keyedOf, listOf } from "./contents.ts";
 import type { Opaque } from "./contents.ts";
-import { Copier, MEMBER, pathOf, type Place } from "./copier.ts";
+import { checkOpaque, Copier, MEMBER, pathOf, type Place } from "./copier.ts";
 import { patchOf, type Changes, type Origin } from "./diff.ts";
 import { Handles, STALE, type Handle } from "./handles.ts";
 import { KeyedOverlay, Layer, ListOverlay } from "./overlays.ts";
@@ -79,9 +78,9 @@ export class Draft implements Changes {
   #changedCopies(copies: ReadonlyMap<object, Handle>): Handle[] {
     return [...copies.values()].filter((handle) => {
       const [before, after] = [this.layer.opaque(handle.item), handle.shown as Opaque];
-      keysOf(after, handle.kind, (problem) => handle.fail(problem));
       if (after instanceof Uint8Array && after.length !== (before as Uint8Array).length)
         handle.fail("has lost its memory, which was transferred: pass on a copy");
+      checkOpaque(after, handle.kind, (problem) => handle.fail(problem));
       return !isSameOpaque(before, after);
     });
   }

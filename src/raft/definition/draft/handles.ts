@@ -49,7 +49,9 @@ export class Handles {
   behind(shown: object): Handle | "stale" | undefined {
     const source: unknown = Reflect.get(shown, STANDS_FOR);
     if (source === undefined) return this.copies?.get(shown);
-    return source instanceof Handle && source.handles === this ? source : "stale";
+    if (!(source instanceof Handle) || source.handles !== this) return "stale";
+    // Another object can inherit the property, or pass it on.
+    return source.shown === shown ? source : undefined;
   }
 }
 
@@ -108,7 +110,7 @@ export class Handle implements Place {
     return this.overlay as ListOverlay;
   }
 
-  valueOf(key: unknown): unknown {
+  valueAt(key: unknown): unknown {
     const value = this.keyed.get(key);
     if (!isObject(value) || (this.overlay as KeyedOverlay | undefined)?.owns(key)) return value;
     return this.handles.show(value, this, key);
@@ -154,7 +156,7 @@ class DraftBacking implements Backing {
   }
 
   get(key: unknown): unknown {
-    return this.source.valueOf(this.#stored(key));
+    return this.source.valueAt(this.#stored(key));
   }
 
   set(key: unknown, value: unknown): void {
@@ -177,11 +179,11 @@ class DraftBacking implements Backing {
 
   values(): Iterator<unknown> {
     // The path of a value includes its key, so the key needs a handle, too.
-    return mapped(this.#keys(), (key) => (this.#shown(key), this.source.valueOf(key)));
+    return mapped(this.#keys(), (key) => (this.#shown(key), this.source.valueAt(key)));
   }
 
   entries(): Iterator<[unknown, unknown]> {
-    return mapped(this.#keys(), (key) => [this.#shown(key), this.source.valueOf(key)]);
+    return mapped(this.#keys(), (key) => [this.#shown(key), this.source.valueAt(key)]);
   }
 
   /** Yields the stored keys, also if the command first writes while it iterates. */

@@ -8,8 +8,21 @@
 import { inspect } from "node:util";
 import { putField } from "../../util/check-options.ts";
 import { STANDS_FOR } from "../values.ts";
-import { HOLE, indexOf, MAX_HOLES, namesOf } from "./contents.ts";
-import type { Handle } from "./handles.ts";
+import { HOLE, indexOf, MAX_HOLES, namesOf, type Keyed, type List } from "./contents.ts";
+
+/** An object of the state within one command, as far as its proxy needs it. `handles.ts` implements it. */
+interface Handle {
+  readonly item: object;
+  readonly kind: string;
+  readonly shown: object;
+  readonly keyed: Keyed;
+  readonly list: List;
+  writeKeyed(): Keyed;
+  writeList(): List;
+  valueAt(key: unknown): unknown;
+  itemAt(at: number): unknown;
+  fail(problem: string): never;
+}
 
 type Key = string | symbol;
 
@@ -64,7 +77,7 @@ const OBJECT = handlerOf<ObjectTarget>({
   get(target, key, receiver) {
     const handle = ObjectTarget.handleOf(target);
     if (typeof key === "symbol") return key === STANDS_FOR ? handle : undefined;
-    const value = handle.valueOf(key);
+    const value = handle.valueAt(key);
     if (value !== undefined || handle.kind === "bare" || handle.keyed.has(key)) return value;
     return Reflect.get(Object.prototype, key, receiver);
   },

@@ -13,7 +13,7 @@ import { fieldsOf, upgraded, type CommandInfo } from "../../definition/definitio
 import { bufferOf } from "../../definition/entries.ts";
 import { mix } from "../../definition/hasher.ts";
 import type { Header, Machine } from "../../definition/machine.ts";
-import { observed, readable } from "../../definition/runner.ts";
+import { observed, readable } from "../../definition/commands.ts";
 import { copyOf, fromText, kindOf } from "../../definition/values.ts";
 import { RaftError } from "../../errors.ts";
 import type { AppliedCommand } from "../../interfaces/state-machine.ts";

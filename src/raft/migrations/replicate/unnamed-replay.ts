@@ -11,7 +11,7 @@ import type { CommandInfo, Outline, Version } from "../../definition/definition.
 import { fieldsOf } from "../../definition/definition.ts";
 import { bufferOf } from "../../definition/entries.ts";
 import type { Header, Machine } from "../../definition/machine.ts";
-import { observed, readable } from "../../definition/runner.ts";
+import { observed, readable } from "../../definition/commands.ts";
 import { copyOf, fromText, kindOf } from "../../definition/values.ts";
 import { RaftError } from "../../errors.ts";
 import type { AppliedCommand } from "../../interfaces/state-machine.ts";

@@ -94,6 +94,20 @@ test.each<[string, (state: Shelf) => unknown]>([
     ({ map }) => void Map.prototype.set.call(map, "b", {}),
   ],
   ["state.at is a Date with the field zone", ({ at }) => void Object.assign(at, { zone: 1 })],
+  [
+    "state.bytes is a Uint8Array with a named field",
+    ({ bytes }) => void Object.assign(bytes, { name: 1 }),
+  ],
+  [
+    "state.file is a Buffer with a named field",
+    (state) => void Object.assign(state, { file: Object.assign(Buffer.of(), { name: 1 }) }),
+  ],
+  // `Reflect.set` ignores a frozen object, like an assignment in sloppy mode.
+  ["a Map of the state cannot store the field b", ({ map }) => Reflect.set(map, "b", 1)],
+  [
+    "state.child is an instance of",
+    (state) => void Object.assign(state, { child: Object.create(state) as object }),
+  ],
   ["state.set[…] is a function", ({ set }) => void set.add(parseInt as never)],
   [
     "state.view shares its memory with state.bytes",
@@ -259,3 +273,22 @@ test("a notification wakes a query where the patch is applied, and only if its c
   expect(waits.map(({ isOver }) => isOver)).toEqual([true, true]);
   expect(follower.query("ann")).toBe("hello");
 });
+
+test.each([[42], [undefined], [null], [5n], [[[]]], [{ version: 2 }]])(
+  "a notification of %o wakes the query that waits for it",
+  (subject) => {
+    const notifier = new Notifier();
+    const commands = { send: () => notifier.notify(subject as never) };
+    const machine = loneMachine({
+      name: "mail",
+      initial: {},
+      commands,
+      query: () => notifier.wait(subject as never),
+    });
+    const wait = machine.query(undefined) as Wait;
+
+    machine.propose("send");
+
+    expect(wait.isOver).toBe(true);
+  },
+);
