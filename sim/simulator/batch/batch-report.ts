@@ -268,8 +268,8 @@ export class BatchReport {
       const text = `${numberText(count).padStart(10)} ${inflected(cases, count)}`;
       return promise.padEnd(33) + (count === 0 ? `not checked: no ${cases}` : text);
     });
-    // The names of limits and of the states of upkeep mean nothing to a user, so the text only counts them.
-    const rare = new Set<string>([...STATES_OF_UPKEEP, ...COUNTED_LIMITS]);
+    // The names of limits and of the states of upkeep and runs mean nothing to a user, so the text only counts them.
+    const rare = new Set<string>([...STATES_OF_UPKEEP, ...STATES_OF_RUNS, ...COUNTED_LIMITS]);
     const absent = [...groups, ...this.#states].filter(([, count]) => count === 0);
     const names = [...absent.map(([name]) => name), ...this.#missedLimits];
     const missed = names.filter((name) => !rare.has(name)).map(words);

@@ -58,7 +58,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "store/util/shared-work.ts",
     "store/util/web.ts",
   ],
-  "the data of earlier builds": [
+  "the data of earlier builds, such as the commands that `replicate` has logged in 0.4.0": [
     "raft/migrations/",
     "raft/replicate/earlier-log.ts",
     "store/migrations/",
