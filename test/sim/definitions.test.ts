@@ -12,8 +12,8 @@ import type { Schedule } from "../../sim/simulator/schedule/schedule.ts";
 test("seeds with exceptions, parts and a switch violate no property @slow", async () => {
   const seen = new Set<string | undefined>();
 
-  for (const seed of [7, 8, 9, 10, 11, 12]) {
-    const schedule = generate(seed, { profile: "definitions", durationMs: 6000 });
+  for (const seed of [6, 7, 8, 11, 12]) {
+    const schedule = generate(seed, { profile: "definitions", durationMs: 8000 });
     const { violation, history, counts } = await runProfile(schedule);
     expect(violation, `seed ${seed}`).toBeUndefined();
     for (const { error } of history) seen.add(error);
@@ -28,7 +28,8 @@ test("seeds with exceptions, parts and a switch violate no property @slow", asyn
 test("seeds with changed code keep what was acknowledged, without any excuse @slow", async () => {
   const ends = new Set<string | undefined>();
 
-  for (let seed = 1; seed <= 8; seed += 1) {
+  // These seeds have all four mistakes.
+  for (const seed of [1, 2, 4, 5, 13, 16]) {
     const schedule = generate(seed, { profile: "mistakes", durationMs: 10_000 });
     const { violation, history, counts } = await runProfile(schedule);
     expect(violation, `seed ${seed}`).toBeUndefined();

@@ -41,7 +41,7 @@ import { withoutSessions } from "./metadata-machine.ts";
 import { describeCall, describeRefusal, FAILED, ProgramModel, type Note } from "./program-model.ts";
 import { countOf, describeState, EXPIRY, partsOf, Program, read } from "./program.ts";
 import { SCHEMA, type Input, type Name } from "./program.ts";
-import { NAME, Replicas, type Replica } from "./replicas.ts";
+import { NAME, Replicas, withCrowds, type Replica } from "./replicas.ts";
 import type { SeenRun } from "./runs.ts";
 import type { DirectCall, Send } from "./workload.ts";
 
@@ -59,7 +59,7 @@ export function generateForDefinitions(seed: number, options: GenerateOptions): 
   const { nodes = size, operationsPerSecond = 20 } = options;
   const durationMs = Math.max(options.durationMs ?? 0, MIN_DURATION_MS);
   const profile = changesMembers ? "members" : "default";
-  const plain = generateWith(seed, profile, { nodes, operationsPerSecond, durationMs });
+  const plain = withCrowds(generateWith(seed, profile, { nodes, operationsPerSecond, durationMs }));
   const small = features.has("small limits") ? withSmallLimits(withQuotas(plain), "gentle") : plain;
   const drawn = { ...small, limits: { ...small.limits, ...drawLimits(seed) }, programSeed: seed };
   // The checks describe a single cluster.

@@ -28,7 +28,7 @@ import { idOf, type Fault, type Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { describeValue, differenceOf } from "../util/values.ts";
 import { describeRefusal, FAILED } from "./program-model.ts";
-import { NAME, Replicas } from "./replicas.ts";
+import { NAME, Replicas, withCrowds } from "./replicas.ts";
 import { isPlanned, type DirectCall, type Send } from "./workload.ts";
 
 interface Bank {
@@ -85,7 +85,7 @@ export function generateForMistakes(seed: number, options: GenerateOptions): Sch
     ]);
   }
   return {
-    ...withSmallLimits(drawn, "gentle"),
+    ...withCrowds(withSmallLimits(drawn, "gentle")),
     profile: "mistakes",
     programSeed: seed,
     raft: { ...drawn.raft, electionTimeoutMs: Math.max(500, drawn.raft.electionTimeoutMs ?? 0) },

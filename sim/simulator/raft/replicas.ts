@@ -22,6 +22,7 @@ import { Oscillator, SimClock } from "../engine/clock.ts";
 import { KIND } from "../engine/scheduler.ts";
 import { SimClientLink } from "../network/client-link.ts";
 import type { Ghost } from "../safety/ghost.ts";
+import type { Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { Runs, type SeenRun } from "./runs.ts";
 import { DirectWorkload, type DirectCall, type Send } from "./workload.ts";
@@ -53,6 +54,16 @@ export interface ReplicasParts<Note> {
   /** Gets each run that a member is about to apply. */
   readonly onApply?: (slot: number, run: SeenRun<Note>) => void;
   readonly onReplica?: (replica: Replica) => void;
+}
+
+/** Moves the calls together in half of the seeds, so that they share batches and see each other's patches in flight. */
+export function withCrowds(schedule: Schedule): Schedule {
+  const everyMs = new Rng(schedule.seed, "crowds").pick([1, 1, 200, 600]);
+  const operations = schedule.operations.map((each) => ({
+    ...each,
+    atMs: each.atMs - (each.atMs % everyMs),
+  }));
+  return { ...schedule, operations };
 }
 
 export class Replicas<Note> {
