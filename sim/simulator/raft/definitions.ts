@@ -312,11 +312,13 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const seen = this.#seen.get(replica) as Seen;
     const own = { count: isRemote ? 0 : seen.own, version: 1 };
     const least = kind === "local" ? own : { ...this.#newest };
-    const select = this.#selector(replica, id);
+    const unsafeBareState = id % 5 === 0;
+    const bare = (state: object, { version }: Position) => this.#select(who, state, version, id);
+    const select = unsafeBareState ? bare : this.#selector(replica, id);
     const asked = { ...options, consistency: kind };
     const answer = isRemote
       ? replica.client.read(id, asked).then((each) => remoteAnswer(each.answer))
-      : (replica.calls.read(select, asked) as Promise<Answer>);
+      : (replica.calls.read(select, { ...asked, unsafeBareState }) as Promise<Answer>);
     const got = await answer.catch((error: unknown) => this.#onError(who, replica, error));
     this.#checkAnswer(who, got, least);
     spoil(got.part);
