@@ -50,11 +50,12 @@ export class HeldState {
     this.value = value;
   }
 
-  /** Applies a patch of this size. `root` is the state, or an object that holds it. */
-  patch(root: object, patch: Patch, bytes: number): void {
-    applyPatch(root, patch, this.#walks.size === 0 ? undefined : this.#keep);
+  /** Applies a patch of this size. `root` is the state, or an object that holds it. Returns whether the patch fits. */
+  patch(root: object, patch: Patch, bytes: number): boolean {
+    const fits = applyPatch(root, patch, this.#walks.size === 0 ? undefined : this.#keep);
     this.#values += bytes;
     this.#watchHeap();
+    return fits;
   }
 
   /** Yields `first` as a line, and then `root` as it is when that line is requested. */

@@ -5,7 +5,7 @@
 
 import { assert } from "../core/assert.ts";
 import type { LogIndex } from "../core/types.ts";
-import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
+import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Notifier, Wait, Waits } from "../interfaces/waiting.ts";
@@ -264,7 +264,8 @@ export class Machine {
       else if ("version" in item) this.assertFits((next = item));
       else {
         const holder = { state: state.value };
-        this.#patch(next === undefined ? state.value : holder, item, line.length, entry);
+        if (!state.patch(next === undefined ? state.value : holder, item, line.length))
+          this.#onMisfit(entry);
         state.value = holder.state;
         this.onChanged();
       }
@@ -280,13 +281,13 @@ export class Machine {
     return this.joinResults(lines[0] as string, results, entry);
   }
 
-  #patch(root: object, patch: Patch, bytes: number, { index }: AppliedCommand): void {
-    try {
-      this.state.patch(root, patch, bytes);
-    } catch (cause) {
-      const text = `the state of this member differs from that of the leader, whose entry ${index} does not fit: ${messageOf(cause)}. Replace this member by one with an empty folder`;
-      throw new RaftError("RAFT_CORRUPT", text, { cause });
-    }
+  /** The leader can be the one that is wrong. If its followers stopped here, no majority would be left to repair it. */
+  #onMisfit({ index }: AppliedCommand): void {
+    const { host } = this.state;
+    host?.logger.error(
+      `entry ${index} changes an object that this member lacks, so the members compare their states`,
+    );
+    host?.compare(index);
   }
 }
 

@@ -233,6 +233,8 @@ export interface MachineHost {
   /** Returns the log index of the snapshot with which a restart would begin. */
   savedIndex(): LogIndex;
   leader(): NodeId | undefined;
+  /** Asks for a comparison of the states from this index on. Returns whether one has ended without a majority against this member. */
+  compare(index: LogIndex): boolean;
 }
 
 /** Describes slow work of a state machine. The node reads these fields in each turn. */

@@ -69,6 +69,7 @@ export class Supervisor<Result> {
       logAtStart: { index: state.log.lastIndex, term: state.currentTerm },
       savedIndex: () => node.snapshots.stored.savedIndex,
       leader: () => state.leader,
+      compare: (index) => node.parts.verifier.cover(index),
     });
   }
 

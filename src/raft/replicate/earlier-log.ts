@@ -50,11 +50,12 @@ async function replay(log: LogInspection, path: string, definition: AnyDefinitio
     logAtStart: { index: lastIndex, term: Infinity },
     savedIndex: () => saved,
     leader: () => undefined,
+    compare: () => false,
   });
   if (saved > 0) await restoreBackup(stateMachine, { chunks: log.chunks(), logBytes });
   await stateMachine.apply(entries.filter((entry) => entry.kind === "command"));
   const { failure } = formats.replay;
-  if (failure === undefined) return formats.isActive ? await formats.checkState() : undefined;
+  if (failure === undefined) return await formats.checkState();
   if (failure.wasShown !== false)
     throw needsFormerBuild(`${failure.problem}, which may have been acknowledged`);
 }

@@ -47,9 +47,9 @@ export class SessionRunner implements Runner {
     if (place.term !== this.#term) this.#inFlight.clear();
     this.#term = place.term;
     const command = decodeSessionCommand(bytes);
-    if (command === undefined || !("payload" in command) || this.logsCommands === true)
-      return logging(bytes);
+    if (command === undefined || !("payload" in command)) return logging(bytes);
     if (command.type === "plain") return wrapped(this.#inner.begin(command.payload, place), plain);
+    if (this.logsCommands === true) return logging(bytes);
     const { sessionId, sequence, lowestOutstanding, payload } = command;
     const earlier = this.#inFlight.get(sessionId);
     const isCopy =

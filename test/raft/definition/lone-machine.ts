@@ -20,6 +20,7 @@ export function loneMachine(definition: object, maxBytes = 2 ** 20) {
     logAtStart: { index: 0, term: 0 },
     savedIndex: () => 0,
     leader: () => "n1/a",
+    compare: () => true,
   });
   /** Runs a payload, and returns its encoded result. */
   const run = (payload: Uint8Array): string => {

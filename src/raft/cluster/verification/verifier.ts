@@ -48,6 +48,8 @@ export class Verifier implements Part {
   #isOwn = false;
   /** Whether `#isOwn` is only a guess. A state in memory saves no metadata, so it is unknown whether its fault survived a restart. */
   #isAssumed = false;
+  /** The log index that a check must cover, and the time of the last request for it. */
+  readonly #wanted = { index: -1, askedAt: -Infinity };
 
   /** `saved` is the metadata that the member has found at its start. */
   constructor(settings: PartSettings, node: Host, saved: ReadonlyMap<string, Uint8Array>) {
@@ -88,6 +90,13 @@ export class Verifier implements Part {
     ];
   }
 
+  /** Implements `MachineHost.compare`. */
+  cover(index: LogIndex): boolean {
+    this.#wanted.index = Math.max(this.#wanted.index, index);
+    const own = verdictFor(this.#settings.raft.id, this.last);
+    return (this.last?.index ?? -1) >= index && own?.result !== "differs";
+  }
+
   /** Captures the state if a check waits for its log index. */
   onIdle(): void {
     const reading = this.#reading;
@@ -102,8 +111,14 @@ export class Verifier implements Part {
   }
 
   onTurn(): void {
-    this.checks.onTurn();
     const { raft } = this.#settings;
+    const [wanted, { leader, currentTerm, now }] = [this.#wanted, this.#node.state];
+    const isDue = now >= wanted.askedAt + raft.electionTimeoutMs;
+    if (wanted.index > (this.last?.index ?? -1) && leader !== undefined && isDue) {
+      wanted.askedAt = now;
+      this.#askForCheck(leader, currentTerm);
+    }
+    this.checks.onTurn();
     // A captured state keeps deleted data on the disk.
     if (
       this.#node.state.now - this.#node.state.graceMs >

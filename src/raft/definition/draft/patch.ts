@@ -38,13 +38,16 @@ export type Change =
   | readonly [type: "time", id: number, time: string]
   | readonly [type: "bytes", id: number, offset: number, base64: string];
 
-/** Changes the real state. `beforeChange` gets each object just before it changes. Throws a `RangeError` if the patch is for another state. */
+/**
+ * Changes the real state. `beforeChange` gets each object just before it changes. Returns `false` if the patch is for another state. It then
+ * makes the changes that fit, because they can be those of other commands.
+ */
 export function applyPatch(
   root: object,
   patch: Patch,
   beforeChange?: (item: object) => void,
-): void {
-  new Patcher(root, REAL, beforeChange).apply(patch);
+): boolean {
+  return new Patcher(root, REAL, beforeChange).apply(patch);
 }
 
 /** Records a patch in `layer`, and leaves the real state as it is. */
@@ -69,14 +72,21 @@ class Patcher {
     this.#beforeChange = beforeChange;
   }
 
-  apply(patch: Patch): void {
+  apply(patch: Patch): boolean {
     const [references] = patch;
+    let fits = true;
     for (let at = 0; at < references.length; at += 2) {
       const item = this.#follow(this.#objectOf(references[at] as number), references[at + 1]);
-      if (!isObject(item)) throw new RangeError("it names an object that this state lacks");
-      this.#found.push(item);
+      fits &&= isObject(item);
+      this.#found.push(isObject(item) ? item : {});
     }
-    for (let at = 1; at < patch.length; at += 1) this.#change(patch[at] as Change);
+    for (let at = 1; at < patch.length; at += 1)
+      try {
+        this.#change(patch[at] as Change);
+      } catch {
+        fits = false;
+      }
+    return fits;
   }
 
   #follow(parent: object, step: unknown): unknown {

@@ -1,6 +1,6 @@
 /**
  * Applies the entries of 0.4.0, which has logged commands instead of patches. Each member runs them on its real state, and the changes before
- * an exception stay. That goes on until all members have this build, and an entry with `CONVERSION` ends it.
+ * an exception stay. That goes on until all members have this build, and `conversion.ts` ends it.
  *
  * An exception here can mean that this code differs from the code that has acknowledged the command. So 0.4.0 has confirmed each exception by
  * a later entry. Until that comes, the state is hidden. If it cannot come, the member stops: only 0.4.0 has the means to settle that.
@@ -35,9 +35,6 @@ export type Decision =
   | { type: "lead"; id: NodeId }
   /** Confirms these exceptions. It is ignored if `changedAt` is no longer `after`. */
   | { type: "exceptions"; after: LogIndex; exceptions: Exceptions; isAccepted: boolean };
-
-/** The last entry in the old format. It is no JSON, so that 0.4.0 stops at it. It would skip the entries that follow. */
-export const CONVERSION = "=patches";
 
 export interface OldHeader extends Header {
   /** The last leader that has taken commands. Only a leader answers the caller of a command. */
@@ -164,16 +161,16 @@ export class CommandReplay {
     const { version, initial } = decision;
     const { upgrade } = machine.known(version);
     // 0.4.0 has let an `upgrade` convert a value that cannot be stored. Only its undo needs the copy.
-    const undo = upgrade && (await this.#state.saved().catch(() => undefined));
+    const saved = upgrade && (await this.#state.saved().catch(() => undefined));
     let next: object;
     try {
       const returned = upgrade?.(machine.state.value as never, { ...this.#infoOf(entry), version });
       next = upgraded(machine.state.value, this.header.fields, observed(returned), initial);
     } catch (error) {
       this.#onException("upgrade", readable(error), entry);
-      if (upgrade !== undefined && undo === undefined)
+      if (upgrade !== undefined && saved === undefined)
         throw needsFormerBuild(`${this.failure?.problem}`);
-      return await undo?.();
+      return saved && (await this.#state.load(saved));
     }
     this.#enter(decision, next);
     machine.snapshotThrough = entry.index;

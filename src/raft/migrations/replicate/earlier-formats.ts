@@ -9,8 +9,9 @@ import type { MachineHost } from "../../interfaces/extension.ts";
 import type { AppliedCommand } from "../../interfaces/state-machine.ts";
 import type { StateRecord } from "../../interfaces/verification.ts";
 import { privateText } from "../../util/logging.ts";
-import { CommandReplay, CONVERSION, needsFormerBuild } from "./command-replay.ts";
+import { CommandReplay, needsFormerBuild } from "./command-replay.ts";
 import { NO_EXCEPTIONS, type OldHeader } from "./command-replay.ts";
+import { isConversion, pieceOf } from "./conversion.ts";
 import { OLD_FORMAT, peeked } from "./old-snapshots.ts";
 import { OldState } from "./old-state.ts";
 import { UNNAMED_SNAPSHOT } from "./unnamed-formats.ts";
@@ -24,12 +25,19 @@ export class EarlierFormats {
   readonly #machine: Machine;
   readonly #state: OldState;
   readonly #unnamed: UnnamedReplay;
+  /** The pieces of a conversion whose last entry has not come yet. */
+  #pieces: Uint8Array[] = [];
 
   constructor(machine: Machine) {
     this.#machine = machine;
     this.#state = new OldState(machine.state);
     this.replay = new CommandReplay(machine, this.#state);
     this.#unnamed = new UnnamedReplay(machine, this.#state);
+  }
+
+  /** Whether a snapshot would lack something that later entries need. */
+  get isUnconfirmed(): boolean {
+    return this.replay.failure !== undefined || this.#pieces.length > 0;
   }
 
   start(host: MachineHost): void {
@@ -58,6 +66,8 @@ export class EarlierFormats {
   async *snapshot(): AsyncGenerator<Uint8Array> {
     if (!this.isActive) return yield* this.#machine.snapshot();
     this.#assertConfirmed();
+    if (this.#pieces.length > 0)
+      throw rejection("RAFT_UNAVAILABLE", "the state is being converted");
     try {
       yield* this.#state.snapshot({ ...this.#machine.header });
     } catch (error) {
@@ -69,7 +79,7 @@ export class EarlierFormats {
 
   /** Rejects with `RAFT_FORMAT_VERSION` if the state has a value that cannot be stored. */
   async checkState(): Promise<void> {
-    for await (const _ of this.snapshot());
+    if (this.isActive && !this.isUnconfirmed) for await (const _ of this.snapshot());
   }
 
   async restore(given: AsyncIterable<Uint8Array>): Promise<void> {
@@ -90,7 +100,7 @@ export class EarlierFormats {
       machine.onVersion?.(machine.header);
     }
     // A member with an open exception makes no snapshot.
-    this.replay.failure = undefined;
+    [this.replay.failure, this.#pieces] = [undefined, []];
   }
 
   async #applyOld(entries: readonly AppliedCommand[]): Promise<string[]> {
@@ -114,15 +124,20 @@ export class EarlierFormats {
   }
 
   async #applyEntry(entry: AppliedCommand): Promise<string> {
-    if (!bufferOf(entry.payload).equals(Buffer.from(CONVERSION)))
+    if (!isConversion(entry.payload)) {
+      // The leader has stopped within its conversion, and the next one begins with a decision.
+      this.#pieces = [];
       return (await this.#unnamed.apply(entry)) ?? (await this.replay.apply(entry));
+    }
     const machine = this.#machine;
     const { failure, watermark } = this.replay;
     if (failure !== undefined) throw needsFormerBuild(failure.problem);
-    // The copy has no frozen part, and shares no object with the user's code.
-    await (
-      await this.#state.saved()
-    )(true);
+    const { isLast, bytes } = pieceOf(entry.payload);
+    this.#pieces.push(bytes);
+    if (!isLast) return "";
+    // The new state has no frozen part, and shares no object with the user's code.
+    await this.#state.load(this.#pieces, true);
+    this.#pieces = [];
     watermark?.onShown(entry);
     const { version, fields, names, indexOffset } = machine.header;
     this.#setActive(false);
@@ -133,6 +148,8 @@ export class EarlierFormats {
     // No later code must have to run the old commands, and 0.4.0 refuses the new snapshot.
     machine.snapshotThrough = entry.index;
     machine.state.host?.logger.info("logs patches from now on, which quorate 0.4.0 cannot read");
+    // That ends the quarantine of a member whose state has differed.
+    machine.state.host?.compare(entry.index);
     return "";
   }
 

@@ -1,6 +1,6 @@
 /**
  * Lets members upgrade from 0.4.0 one at a time. While one of them may still have that build, a leader of this build logs commands as 0.4.0
- * does, so the cluster stays available and can go back. Once all members report that they take patches, it logs `CONVERSION`.
+ * does, so the cluster stays available and can go back. Once all members report that they take patches, it logs the conversion.
  *
  * An exception may be confirmed only if no caller has heard of a success. That is certain if the last leader in the log has taken the command,
  * and the command has thrown when that leader first applied it. Such a member reports `tookIn`.
@@ -14,7 +14,8 @@ import { unchanged } from "../../definition/runner.ts";
 import type { Announcer, LedMember, LedMembers, MachineHost } from "../../interfaces/extension.ts";
 import type { Run, Runner, RunPlace, Supervised } from "../../interfaces/extension.ts";
 import type { LedCluster } from "../../interfaces/state-machine.ts";
-import { CONVERSION, needsFormerBuild, type Decision, type Exceptions } from "./command-replay.ts";
+import { needsFormerBuild, type Decision, type Exceptions } from "./command-replay.ts";
+import { CONVERSION, conversionOf, isConversion } from "./conversion.ts";
 import type { EarlierFormats } from "./earlier-formats.ts";
 
 interface OldNotice extends Notice {
@@ -34,15 +35,22 @@ interface OldReport extends Report {
 
 type Reporter = LedMember & Partial<OldReport>;
 
+interface Conversion {
+  readonly term: Term;
+  /** The leader's state as a snapshot. Saving it fails for a value that cannot be stored. */
+  saved?: "running" | Uint8Array[] | { readonly error: unknown };
+}
+
 /** Passes all calls on once the log has patches. */
 export class MixedCluster implements Supervised, Announcer, Runner {
   readonly #formats: EarlierFormats;
   readonly #coordinator: Coordinator;
   readonly #runner: Runner;
   #host: MachineHost | undefined;
-  /** Set while this leader prepares the conversion. `check` is the result of the search for values that cannot be stored. */
-  #conversion:
-    { readonly term: Term; check?: "running" | "passed" | { error: unknown } } | undefined;
+  /** Set while this leader prepares the conversion. */
+  #conversion: Conversion | undefined;
+  /** The index that a comparison must cover before the conversion. */
+  #comparedAt: LogIndex | undefined;
 
   constructor(formats: EarlierFormats, coordinator: Coordinator, runner: Runner) {
     this.#formats = formats;
@@ -73,12 +81,12 @@ export class MixedCluster implements Supervised, Announcer, Runner {
   }
 
   get isUnconfirmed(): boolean {
-    return this.#formats.replay.failure !== undefined;
+    return this.#formats.isUnconfirmed;
   }
 
   get needsOperator(): boolean {
     return (
-      this.#coordinator.needsOperator || (this.isUnconfirmed && this.#notice.asksAt !== undefined)
+      this.#coordinator.needsOperator || (this.#hasFailure && this.#notice.asksAt !== undefined)
     );
   }
 
@@ -87,7 +95,7 @@ export class MixedCluster implements Supervised, Announcer, Runner {
     if (!this.#formats.isActive) return this.#coordinator.isReady;
     const { from, older } = this.#notice;
     const isLedByOlder = from !== undefined && from === this.#host?.leader() && older === undefined;
-    return !this.isUnconfirmed && (isLedByOlder || Boolean(older));
+    return !this.#hasFailure && (isLedByOlder || Boolean(older));
   }
 
   get waitingFor(): string | undefined {
@@ -120,7 +128,7 @@ export class MixedCluster implements Supervised, Announcer, Runner {
     const { isActive, replay } = this.#formats;
     if (!isActive) return this.#coordinator.holdsCommands(term);
     return (
-      replay.header.leader.term !== term || this.isUnconfirmed || this.#conversion?.term === term
+      replay.header.leader.term !== term || this.#hasFailure || this.#conversion?.term === term
     );
   }
 
@@ -136,15 +144,18 @@ export class MixedCluster implements Supervised, Announcer, Runner {
     const known = older.filter(
       (each) => each.announcement !== undefined || each.silentMs > UNREACHABLE_AFTER_MS,
     );
-    const asksAt = this.isUnconfirmed ? changedAt : undefined;
+    const asksAt = this.#hasFailure ? changedAt : undefined;
     this.#coordinator.tell(all, cluster, {
       asksAt,
       older: known.map(({ name }) => name).join(" and "),
     });
-    if (this.isUnconfirmed) return this.#confirm(all, members);
+    if (this.#hasFailure) return this.#confirm(all, members);
     const lead = encoded({ type: "lead", id: this.#host?.id ?? "" });
     if (this.#conversion?.term === term) return this.#convert(this.#conversion);
-    if (older.length > 0) return leader.term === term ? undefined : lead;
+    // A leader whose state differs from that of the majority must not impose it. The comparison makes it hand over.
+    this.#comparedAt = older.length > 0 ? undefined : (this.#comparedAt ?? changedAt);
+    if (this.#comparedAt === undefined || this.#host?.compare(this.#comparedAt) !== true)
+      return leader.term === term ? undefined : lead;
     this.#conversion = { term };
     // The next decision comes when this entry is applied, and with it all commands in flight.
     return lead;
@@ -167,25 +178,32 @@ export class MixedCluster implements Supervised, Announcer, Runner {
   }
 
   begin(payload: Uint8Array, place: RunPlace): Run {
-    return this.logsCommands ? unchanged(payload) : this.#runner.begin(payload, place);
+    if (!this.logsCommands) return this.#runner.begin(payload, place);
+    const saved = this.#conversion?.saved;
+    if (!isConversion(payload) || !Array.isArray(saved)) return unchanged(payload);
+    return { ...unchanged(payload), step: () => conversionOf(saved.splice(0), place.maxBytes) };
+  }
+
+  get #hasFailure(): boolean {
+    return this.#formats.replay.failure !== undefined;
   }
 
   get #notice(): OldNotice {
     return this.#coordinator.notice;
   }
 
-  /** The state is checked first, because 0.4.0 could not repair it after the conversion. */
-  #convert(conversion: {
-    check?: "running" | "passed" | { error: unknown };
-  }): Uint8Array | undefined {
-    if (typeof conversion.check === "object") throw conversion.check.error;
-    if (conversion.check === "passed") return Buffer.from(CONVERSION);
-    if (conversion.check === undefined)
-      this.#formats.checkState().then(
-        () => (conversion.check = "passed"),
-        (error: unknown) => (conversion.check = { error }),
+  #convert(conversion: Conversion): Uint8Array | undefined {
+    const { saved } = conversion;
+    if (Array.isArray(saved) && saved.length > 0) return Buffer.from(CONVERSION);
+    // A hand-over that then failed has dropped the rest of the entries.
+    if (Array.isArray(saved)) return void (this.#conversion = undefined);
+    if (typeof saved === "object") throw saved.error;
+    if (saved === undefined)
+      Array.fromAsync(this.#formats.snapshot()).then(
+        (chunks) => (conversion.saved = chunks),
+        (error: unknown) => (conversion.saved = { error }),
       );
-    conversion.check = "running";
+    conversion.saved = "running";
     return undefined;
   }
 

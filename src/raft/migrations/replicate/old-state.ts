@@ -64,17 +64,19 @@ export class OldState {
     return this.#state.read(chunks, check, new Reader(thaws ? undefined : lock));
   }
 
-  /** Saves the state in memory, and returns the function that restores it. Rejects like `snapshot`. */
-  async saved(): Promise<(thaws?: boolean) => Promise<void>> {
-    const chunks = await Array.fromAsync(this.snapshot({}));
+  /** Saves the state in memory. Rejects like `snapshot`. */
+  saved(): Promise<Uint8Array[]> {
+    return Array.fromAsync(this.snapshot({}));
+  }
+
+  /** Replaces the state by one that was saved. */
+  async load(chunks: readonly Uint8Array[], thaws = false): Promise<void> {
     async function* stream(): AsyncGenerator<Uint8Array> {
       yield* chunks;
     }
-    return async (thaws) => {
-      // The heap may have no room for two states.
-      this.#state.value = {};
-      this.#state.value = await this.read(stream(), () => undefined, thaws);
-    };
+    // The heap may have no room for two states.
+    this.#state.value = {};
+    this.#state.value = await this.read(stream(), () => undefined, thaws);
   }
 
   /** Replaces a frozen root by a copy. Libraries such as immer freeze the state that they get, and no later command could change it. */

@@ -192,7 +192,7 @@ export class UnnamedReplay {
       this.#enter(next, value);
     } catch {
       this.#countException(entry);
-      await before?.();
+      if (before !== undefined) await this.#state.load(before);
     }
   }
 
