@@ -3,7 +3,7 @@
 import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { rejection } from "../errors.ts";
-import { pathIn, valueIn } from "./typed-text.ts";
+import { pathIn } from "./typed-text.ts";
 
 interface Given {
   readonly secret?: unknown;
@@ -21,8 +21,9 @@ export function secretInEnvironment(
   if (given.secret !== undefined || given.tls !== undefined) return undefined;
   const { QUORATE_SECRET_FILE: file, QUORATE_SECRET: secret = "" } = process.env;
   const path = pathIn("QUORATE_SECRET_FILE", file);
+  // A secret that is commented out must be refused as empty, or the member would run without one.
   if (path === undefined)
-    return valueIn(secret) === undefined ? undefined : { variable: "QUORATE_SECRET", secret };
+    return /^[\s"']*$/.test(secret) ? undefined : { variable: "QUORATE_SECRET", secret };
   try {
     return { variable: "QUORATE_SECRET_FILE", secret: readFileSync(path, "utf8") };
   } catch (error) {

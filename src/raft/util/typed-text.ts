@@ -17,11 +17,11 @@ export interface ListItem {
 /** Matches a comment, an item in quotes, or another item. A `#` within a word begins no comment. */
 const ITEM = /#.*|(["'])(.*?)\1(?=\s*(?:[,#]|$))|[^\s,](?:\s*[^\s,#]|#)*/gs;
 
-/** Matches a whole value, which can have quotes and a comment. */
-const VALUE = /^(?:(["'])((?:(?!\1).)*)\1|(.*?))(?:\s+#.*)?$/s;
+/** Matches a whole value, which can have quotes and a comment. The `#` in a path such as "shop #1/data" begins none. */
+const VALUE = /^\s*?(?:(["'])((?:(?!\1).)*)\1|(\S.*?)??)(?:\s+#(?:\s.*|[^/\\]*))?\s*$/s;
 
 /** Matches what only a shell would replace in a path, and a quote that has remained at one of its ends. */
-const UNEXPANDED = /^~|^\$\w|\$[{(]|^%\w+%|^["'“‘]|["”]$/;
+const UNEXPANDED = /^~|^\$\w|\/\$[A-Z_]+(?:\/|$)|\$[{(]|^%\w+%|^["'“‘]|["”]$/;
 
 /** Matches the comment signs of other languages, and an assignment. With these, an old secret would become a new one that is easy to guess. */
 const MISTAKEN_START = /^(?:;|\/[/*]|QUORATE_\w+=)/;
@@ -68,7 +68,7 @@ export function secretTextsIn(list: string): readonly string[] {
 
 /** Returns a value without the spaces and quotes around it, and without a comment after it. Returns `undefined` if nothing is left. */
 export function valueIn(text: string = ""): string | undefined {
-  const [, , quoted, bare] = VALUE.exec(text.trim()) ?? [];
+  const [, , quoted, bare] = VALUE.exec(text) ?? [];
   return (quoted ?? bare) || undefined;
 }
 

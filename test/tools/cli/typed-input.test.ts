@@ -153,17 +153,32 @@ describe("variables from an env file", () => {
     expect(settingsWith({ QUORATE_DATA: '""\r' }).data).toBe(resolve("quorate-data"));
   });
 
-  test.each(["$HOME/q", "/srv/${APP}", "%APPDATA%\\q", "~ann/q", '"/srv/q', "“/srv/q”"])(
-    "the data folder %j is refused",
-    (text) => {
-      expect(() => settingsWith({ QUORATE_DATA: text })).toThrow(
-        expect.objectContaining({
-          code: "RAFT_INVALID_OPTION",
-          message: expect.stringMatching(/^QUORATE_DATA must be a path without /),
-        }),
-      );
-    },
-  );
+  test.each([
+    "$HOME/q",
+    "/srv/${APP}",
+    "/srv/$APP/q",
+    "%APPDATA%\\q",
+    "~ann/q",
+    '"/srv/q',
+    "“/srv/q”",
+  ])("the data folder %j is refused", (text) => {
+    expect(() => settingsWith({ QUORATE_DATA: text })).toThrow(
+      expect.objectContaining({
+        code: "RAFT_INVALID_OPTION",
+        message: expect.stringMatching(/^QUORATE_DATA must be a path without /),
+      }),
+    );
+  });
+
+  test("a comment alone counts as unset, and # within a path begins none", () => {
+    expect(settingsWith({ QUORATE_DATA: " # see /etc/q" }).data).toBe(resolve("quorate-data"));
+    expect(serviceSettingsOf({ data: "/srv/shop #1/q" }).data).toBe(resolve("/srv/shop #1/q"));
+  });
+
+  test("a QUORATE_SECRET that is commented out is refused, and does not count as unset", () => {
+    vi.stubEnv("QUORATE_SECRET", ` #${OLD}`);
+    expect(() => connect("a:1")).toThrow("QUORATE_SECRET: the secret is empty");
+  });
 
   test("a folder that exists with the odd name stays in use (not Windows: no such names)", async () => {
     const data = join(await temporaryFolder(), "q\r");
