@@ -360,6 +360,10 @@ describe("the recordings are complete (if not, run npm run tool -- record-format
       "touched-queues",
       "discarded-signal-ids",
       "discarded-journals",
+      // The first recording after that of 0.4.0 must have these.
+      ...(versions.at(-1) === "0.4.0"
+        ? ["used-id-ends", "used-id-lists", "used-ids", "used-id-order"]
+        : []),
     ]);
   });
 

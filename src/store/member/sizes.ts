@@ -51,7 +51,8 @@ export async function measureQueues(
       jobs: backlogOf(queue) + (queue?.running ?? 0),
       "dead-letters": queue?.dead ?? 0,
     };
-    return { name, counts, finished: jobs.finished.sizeOf(name) };
+    const { rows, bytes } = jobs.finished.sizeOf(name);
+    return { name, counts, finished: { rows, bytes: bytes + jobs.usedIds.bytesOf(name) } };
   });
   const sizes: SizeInfo[] = [];
   for (const { name, counts, finished } of counted) {

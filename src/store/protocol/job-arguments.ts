@@ -41,8 +41,8 @@ export function nameOf(queue: Named): string {
 /** Options for a job. The job is due at once, unless you set either `delayMs` or `at`. */
 export interface JobOptions {
   /**
-   * Identifies the job in its queue. While the queue has a job with this id, also as a dead letter or a finished job that it keeps (see
-   * `QueueOptions.keep`), a call with the same data adds nothing, whatever its options are. A call with other data rejects with
+   * Identifies the job in its queue. While the queue has a job with this id, also as a dead letter, and for `keep.ageMs` after its end (see
+   * `QueueOptions`), a call with the same data adds nothing, whatever its options are. A call with other data rejects with
    * `RAFT_ID_IN_USE`. A job that is cancelled or deleted frees its id when it has ended; until then, all calls reject. Default: a unique id.
    */
   readonly id?: string | undefined;

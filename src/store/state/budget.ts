@@ -20,6 +20,7 @@ export type Chore =
   | "jobs"
   | "queues"
   | "finished"
+  | "ids"
   | `keys/${string}`;
 
 /** A cluster time, and the wall time of the same moment. A time that is unknown is -1. */

@@ -54,7 +54,7 @@ export class Expiry {
     this.#listener = listener;
   }
 
-  /** Whether something waits for a cluster time, apart from finished jobs. */
+  /** Whether something waits for a cluster time, apart from finished jobs and their ids. */
   get hasDeadlines(): boolean {
     return this.#lists.some(({ next }) => next < Infinity);
   }
@@ -74,7 +74,8 @@ export class Expiry {
       (time >= jobs.wakeUps.deadlines.next && !budget.isBehind("queues")) ||
       (time >= leases.deadlines.next && !budget.isBehind("leases")) ||
       (time >= jobs.delayed.lanes.time.next && !budget.isBehind("jobs")) ||
-      (time >= jobs.finished.deadlines.next && !budget.isBehind("finished"))
+      (time >= jobs.finished.deadlines.next && !budget.isBehind("finished")) ||
+      (time >= jobs.usedIds.deadlines.next && !budget.isBehind("ids"))
     );
   }
 
@@ -147,6 +148,9 @@ export class Expiry {
     await this.wakeJobs(moment, command?.type === "tick" ? command.wallTime : undefined);
     await this.#work("finished", [[jobs.finished.deadlines, time]], moment, ({ id }, left) =>
       jobs.deleteFinished(id, time, left),
+    );
+    await this.#work("ids", [[jobs.usedIds.deadlines, time]], moment, ({ id }, left) =>
+      jobs.usedIds.deleteDue(id, time, left),
     );
     for (const { chore, deadlines, ends } of keys.expiries.groups) {
       const byWallClock: Source = [ends, wallTime];

@@ -388,8 +388,11 @@ async function write(job: Import, batch: readonly Item[]): Promise<void> {
     });
     for (const fate of fates) counts[fate] += 1;
   } catch (error) {
-    // Split a batch that is too large. The existing values count toward the size limit of a transaction, too.
-    if (!isRaftError(error, "RAFT_TOO_LARGE") || batch.length === 1) throw error;
+    // A queue remembers the id of a finished job for longer than the job, so `exists` can miss it.
+    const isTaken = isRaftError(error, "RAFT_ID_IN_USE");
+    if (isTaken && batch.length === 1) return void (counts.kept += 1);
+    // Split the batch. The existing values count toward the size limit of a transaction, too.
+    if (!(isTaken || isRaftError(error, "RAFT_TOO_LARGE")) || batch.length === 1) throw error;
     await write(job, batch.slice(0, batch.length >> 1));
     await write(job, batch.slice(batch.length >> 1));
   }

@@ -186,7 +186,7 @@ test("the format version does not rise while a member is silent, and the log and
   expect(await remark()).toBe("has format version 1, and supports 2");
 
   await upgrade("n2", 2);
-  expect(await remark()).toBe("has format version 2, which older versions refuse");
+  expect([cluster.versions, await remark()]).toEqual([[2, 2, 2], undefined]);
   expect(
     cluster.log.filter((line) => line.includes("raises the format version to 2")),
   ).toHaveLength(1);

@@ -31,6 +31,7 @@ export class Coordination {
   time = 0;
   /** The requests that `Locks` has reported, with their states at that moment. */
   readonly changes: (RequestId & Pick<RequestState, "status">)[] = [];
+  readonly format = { version: 1 };
   readonly budget: Budget;
   readonly #expiry: Expiry;
   readonly leases: Leases;

@@ -66,6 +66,7 @@ export function endDue(store: Store, command: StoreCommand | undefined, moment: 
   if (worker && lost) jobs.lose(worker, lost.isShared, moment);
   jobs.wakeDue(moment, tick?.wallTime);
   jobs.finished.deleteDue(jobs.queues, budget, moment.time);
+  jobs.usedIds.deleteDue(jobs.queues, budget, moment.time);
   endKeys(store, moment);
   if (!budget.isAnyBehind) return;
   const met = parts.flatMap(({ type, key, value }) =>

@@ -33,6 +33,7 @@ import type { Moment } from "../../../../src/store/state/moment.ts";
 import { byTime, NaiveBudget } from "./naive-budget.ts";
 import { refusalBy, stopGroups } from "./naive-capacity.ts";
 import { showDeath, tellParent, type Origin } from "./naive-children.ts";
+import { NaiveUsedIds } from "./naive-used-ids.ts";
 import { NaiveFinished } from "./naive-finished.ts";
 import { dueOf, laneOf, retryDelay } from "./naive-pace.ts";
 import { hasStarted, headOf, type NaiveJournal } from "./naive-journals.ts";
@@ -160,6 +161,7 @@ export class NaiveJobs {
   workers: NaiveWorker[] = [];
   subscriptions: { readonly topic: string; readonly queue: string }[] = [];
   finished: NaiveFinished = new NaiveFinished();
+  readonly usedIds: NaiveUsedIds = new NaiveUsedIds();
   readonly budget: NaiveBudget = new NaiveBudget();
   promptEntries: number = Infinity;
   jobsPerCommand: number = Infinity;
@@ -185,6 +187,7 @@ export class NaiveJobs {
     copy.workers = [...workers.values()];
     copy.subscriptions = [...this.subscriptions];
     Object.assign(copy.finished, this.finished);
+    Object.assign(copy.usedIds, this.usedIds);
     Object.assign(copy.budget, this.budget);
     copy.#journals = this.#journals;
     copy.pause = this.pause;
@@ -317,10 +320,11 @@ export class NaiveJobs {
     const live = this.jobs.find(hasId);
     if (live?.withdrawal || live?.journal?.isCancelled) return { ...taken, conflict: "ending" };
     const kept = nonce === undefined ? undefined : this.finished.jobs.findLast(hasId);
-    const found = live ?? (kept?.isCancelled ? undefined : kept);
+    const ended = kept ?? (nonce === undefined ? undefined : this.usedIds.find({ queue, id }));
+    const found = live ?? (kept?.isCancelled ? undefined : ended);
     if (found === undefined || found.state === "cancelled") return undefined;
     if (found.topic !== topic) return { ...taken, conflict: "topic" };
-    const first = live === undefined ? kept?.firstData : headOf(live.journal).firstData;
+    const first = live === undefined ? ended?.firstData : headOf(live.journal).firstData;
     const isSame = first
       ? first === digestOf(data)
       : isDeepStrictEqual(dataIn(found.data), dataIn(data));
@@ -453,6 +457,7 @@ export class NaiveJobs {
         job.journal = { id: 0, entries: [], ...job.journal, cause: end.cause };
       tellParent(this, job, { ...end, state: end.type }, moment);
       this.finished.add(queue.settings, job, end.type, moment, end.type === "done" ? end : {});
+      this.#keepId(job, end.type, moment);
       this.#remove(job);
     } else if (end.type === "restarted") {
       Object.assign(queue, { finishedAt: moment.time, failures: 0 });
@@ -606,7 +611,8 @@ export class NaiveJobs {
       if (letter.id === id) this.deleteLetter(letter, moment);
     for (const job of found) if (job.state !== "dead") this.#withdraw(job, "deleted", moment);
     const wasKept = this.finished.delete({ queue, id });
-    return found.length === 0 && !wasKept ? "not-found" : "ok";
+    const wasUsed = this.usedIds.delete({ queue, id });
+    return found.length === 0 && !wasKept && !wasUsed ? "not-found" : "ok";
   }
 
   cancel(queue: string, id: string, moment: Moment): "ok" | "not-found" {
@@ -642,12 +648,27 @@ export class NaiveJobs {
     const found = this.queues.find((queue) => queue.name === name);
     if (found === undefined) return "not-found";
     this.finished.jobs = this.finished.jobs.filter(({ queue }) => queue !== name);
+    this.usedIds.clear(name);
     Object.assign(found, { settings: DEFAULT_SETTINGS, isPaused: false, finished: 0, undone: 0 });
     stopGroups(this, name);
     if ([...this.jobs, ...this.workers].some(({ queue }) => queue === name)) return "ok";
     this.#removedDeaths = Math.max(this.#removedDeaths, found.deaths);
     this.queues = this.queues.filter((queue) => queue !== found);
     return "ok";
+  }
+
+  #keepId(job: NaiveJob, state: "done" | "undone", { time }: Moment): void {
+    const { queue, id, topic, data, journal } = job;
+    if (job.nonce && !job.isReplaceable && !job.isReplaced && !journal?.isCancelled)
+      this.usedIds.add({
+        queue,
+        id,
+        state,
+        time,
+        topic,
+        data,
+        firstData: headOf(journal).firstData,
+      });
   }
 
   #withdraw(job: NaiveJob, how: "cancelled" | "deleted", moment: Moment): void {

@@ -9,6 +9,7 @@ import type { Index } from "../../../../src/store/state/indexes.ts";
 import { pageCodec, type FinishedJob } from "../../../../src/store/state/jobs/finished.ts";
 import { partCodec } from "../../../../src/store/state/jobs/journals.ts";
 import { JobRecords } from "../../../../src/store/state/jobs/records.ts";
+import type { UsedId } from "../../../../src/store/state/jobs/used-ids.ts";
 import { Releases } from "../../../../src/store/state/releases.ts";
 import { plainCodec, versionedValueCodec } from "../../../../src/store/state/record-codecs.ts";
 import { UndoableTables } from "../../../../src/store/state/undoable-tables.ts";
@@ -52,6 +53,8 @@ const DERIVED = [
   "removed-queues",
   "session-marks",
   "signal-order",
+  "used-id-ends",
+  "used-id-order",
   "wall-time",
   "wall-time-history",
 ];
@@ -86,12 +89,15 @@ export async function differenceFrom(
     signalIds: tables.table("signal-ids", anyCodec),
     letters: tables.table("dead-letters", plainCodec<object>()),
     finished: memoryTables().table("finished", plainCodec<object>()),
+    usedIds: memoryTables().table("used", plainCodec<object>()),
     pause,
     topics: tables.table("topics", topicCodec),
     schedules: tables.table("schedules", plainCodec<object>()),
   };
   for (const name of DERIVED) tables.table(name, anyCodec);
   const floors = tables.table("token-floor", plainCodec<number>());
+  const usedIds = tables.table("used-ids", plainCodec<UsedId>());
+  const idLists = tables.table("used-id-lists", plainCodec<{ validFrom: number }>());
   const pages = tables.table("finished-jobs", pageCodec);
   const parts = tables.table("journals", partCodec);
   const indexes = tables.table("indexes", plainCodec<readonly [number, readonly Index[]]>());
@@ -99,6 +105,9 @@ export async function differenceFrom(
   await tables.restore(streamOf(chunks));
   await copyJobs(pages, found.finished);
   await copyEntries(parts, found.journals);
+  for await (const [key, used] of usedIds.range())
+    if (used.position >= (idLists.get(key.slice(0, key.indexOf("\0")))?.validFrom ?? 0))
+      found.usedIds.set(key, used);
   format.load();
   if (format.version !== model.store.formatVersion)
     return `has format version ${format.version}, expected ${model.store.formatVersion}`;
@@ -122,6 +131,11 @@ export async function differenceFrom(
     ...jobRecordsOf(model.store.jobs),
     pause: new Map(model.store.jobs.pause && [["all", model.store.jobs.pause]]),
     schedules: model.store.schedules.records,
+    usedIds: new Map(
+      model.store.jobs.usedIds.all
+        .filter(({ freedBy }) => freedBy === undefined)
+        .map(({ queue, id, state, topic }) => [`${queue}\0${id}`, { state, topic }]),
+    ),
   };
   for (const name of Object.keys(expected) as (keyof typeof expected)[]) {
     const key = await differingKey(found[name], expected[name]);

@@ -282,6 +282,7 @@ export class StoreModel {
       case "format":
         if (command.version !== this.formatVersion + 1) return INVALID;
         this.formatVersion = command.version;
+        this.jobs.usedIds.isActive = true;
         return OK;
       case "tick":
       case "steer-release":

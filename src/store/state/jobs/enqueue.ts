@@ -17,6 +17,7 @@ import type { FinishedJob, FinishedJobs } from "./finished.ts";
 import { digestOf, subjectOfJournal, type Journals } from "./journals.ts";
 import { contentOf, keyOfJob, newJob, stateOf } from "./records.ts";
 import type { DueTime, Job, JobRecords, JobSource, Queue } from "./records.ts";
+import type { UsedId, UsedIds } from "./used-ids.ts";
 import type { OnChange } from "./workers.ts";
 
 /** The parts of `Jobs` that the intake uses. */
@@ -24,6 +25,7 @@ interface Context {
   readonly backlog: Backlog;
   readonly deadLetters: DeadLetters;
   readonly finished: FinishedJobs;
+  readonly usedIds: UsedIds;
   readonly journals: Journals;
   readonly topics: StateTable<readonly string[]>;
   readonly wallTime: WallTime;
@@ -71,10 +73,13 @@ export class Intake {
     const { id, data, topic, nonce } = job;
     // Most ids come from clients, and rise. So there is usually no need to search the database.
     if (id > queue.highestId) return undefined;
-    const compare = (found: Readonly<Job> | Letter | FinishedJob, state: JobState) => {
+    const compare = (found: Readonly<Job> | Letter | FinishedJob | UsedId, state: JobState) => {
       if (found.topic !== topic) return taken("topic");
       const first = "firstData" in found ? found.firstData : found.journal?.firstData;
-      const isSame = first === undefined ? isSameData(found.data, data) : first === digestOf(data);
+      const isSame =
+        first === undefined && "data" in found
+          ? isSameData(found.data, data)
+          : first === digestOf(data);
       return isSame ? { ...EXISTS, state } : taken("data");
     };
     const live = this.#records.jobs.get(keyOfJob(queue.name, id));
@@ -85,9 +90,11 @@ export class Intake {
     if (dead !== undefined)
       return dead.journal?.isCancelled ? taken("ending") : compare(dead, "dead");
     // An id without a nonce was generated, so no finished job has it.
-    const kept = nonce === undefined ? undefined : this.#context.finished.latest(queue.name, id);
-    if (kept === undefined || kept.state === "cancelled" || kept.isCancelled) return undefined;
-    return compare(kept, kept.state);
+    if (nonce === undefined) return undefined;
+    const kept = this.#context.finished.latest(queue.name, id);
+    if (kept?.state === "cancelled" || kept?.isCancelled) return undefined;
+    const ended = kept ?? this.#context.usedIds.find(queue.name, id);
+    return ended && compare(ended, ended.state);
   }
 
   /** Puts a job with `replace` in the place of the newest such job with its key. Returns `undefined` if there is no job that it may replace. */

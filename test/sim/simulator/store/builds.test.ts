@@ -17,8 +17,8 @@ test.each([57, 67])(
         ...built,
         whileLeading(cluster) {
           const command = built.whileLeading?.(cluster);
-          isRaised ||=
-            command !== undefined && decodeCommand(command, FORMAT_VERSION)?.type === "format";
+          const decoded = command && decodeCommand(command, FORMAT_VERSION);
+          isRaised ||= decoded?.type === "format" && decoded.version > FORMAT_VERSION;
           return command;
         },
       };

@@ -264,6 +264,7 @@ class Run {
 
   /** Registers three workers with this concurrency. */
   async start(concurrency: 1 | 3 | 20): Promise<void> {
+    await this.#apply({ type: "format", version: 2 });
     await this.#apply({ type: "put", key: "text", value: "" });
     for (let lease = 0; lease < 3; lease += 1) {
       await this.step({ type: "grant-lease", ttlMs: 10_000 });
