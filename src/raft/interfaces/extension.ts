@@ -93,6 +93,11 @@ export interface Extension<Result = unknown> {
 
   // Between the members
 
+  /**
+   * Called on each member after a comparison of the states at this log index, if they have differed in it or in the one before. Clients may
+   * have read wrong values up to then.
+   */
+  onDispute?(index: LogIndex): void;
   readonly announcer?: Announcer | undefined;
   readonly supervised?: Supervised | undefined;
 }

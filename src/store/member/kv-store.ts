@@ -141,6 +141,7 @@ export function storeOfBuild(
     stamper: (term, origin) => machine.stamper(term, origin),
     files: tables.files,
     onBackupApplied: () => machine.onBackupApplied(),
+    onDispute: (index) => machine.reloads.onDispute(index),
     applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
     isProvisional: (result) => result === AGAIN,
     resultAt,

@@ -2,7 +2,7 @@
 
 import { arrayOf, type Variant } from "../../raft/codec/rules.ts";
 import type { LogIndex } from "../../raft/core/types.ts";
-import { integer, optional } from "../../raft/util/check-options.ts";
+import { integer, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { command, OF_HOLDER, OF_LEADER, resultOf, type CommandIn } from "./declarations.ts";
 import type { Bare } from "./results.ts";
 import { keyOperations, MAX_RANGE_LIMIT } from "./keys.ts";
@@ -31,6 +31,8 @@ const tick = {
   wallTime: optional(integer(0)),
   /** Keys for which reads wait. Those that are overdue end ahead of all others. */
   keys: optional(arrayOf(keyOperations.get.fields.key, MAX_RANGE_LIMIT)),
+  /** Whether all watches and caches load their keys again, because a member may have given them wrong values. */
+  reloadsWatches: optional(trueOrFalse),
 };
 
 export const leaseCommands = {
@@ -87,6 +89,7 @@ export const leaseCommands = {
   /** Renews the budget for ending things that are due (see `state/budget.ts`). Only the leader sends it. */
   tick: command({
     fields: tick,
+    since: ({ reloadsWatches }) => (reloadsWatches === undefined ? 1 : 2),
     ...OF_LEADER,
     reads: ({ keys = [] }) => keys.map((key) => ({ key })),
     result: resultOf<Bare<"ok">>(),

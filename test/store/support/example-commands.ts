@@ -98,7 +98,13 @@ export const EXAMPLES: {
   "end-lease": [[{ type: "end-lease", lease: 7 }, "00 92 a9656e642d6c65617365 07"]],
   "revoke-lease": [[{ type: "revoke-lease", lease: 7 }, "00 92 ac7265766f6b652d6c65617365 07"]],
   "raise-tokens": [[{ type: "raise-tokens", above: 7 }, "00 92 ac72616973652d746f6b656e73 07"]],
-  tick: [[{ type: "tick", limit: 5, wallTime: 7, keys: ["k"] }, "00 94 a47469636b 05 07 91a16b"]],
+  tick: [
+    [{ type: "tick", limit: 5, wallTime: 7, keys: ["k"] }, "00 94 a47469636b 05 07 91a16b"],
+    [
+      { type: "tick", limit: 5, wallTime: 7, keys: ["k"], reloadsWatches: true },
+      "00 95 a47469636b 05 07 91a16b c3",
+    ],
+  ],
   acquire: [[acquire, "00 97 a761637175697265 a16c0502a47265616404c3"]],
   release: [[{ type: "release", name: "l", ...worker }, "00 94 a772656c65617365 a16c0502"]],
   enqueue: [

@@ -281,6 +281,8 @@ export class Verifier implements Part {
     else if (outcome === "equal") this.isDisputed = false;
     if (verification !== this.last && !isRoutine)
       logger[level](when + describeVerification(verification));
+    if (hasDiffered(verification) || hasDiffered(this.last))
+      this.#settings.extension.onDispute?.(verification.index);
     this.last = verification;
     this.#isOwn = isOwn;
     const before = this.quarantine;
@@ -308,6 +310,11 @@ function waysOut(name: string): string {
     `if the majority is right, run "quorate repair ${name}". If ${name} is right, run "quorate repair OTHER --from ${name}" for each other member. ` +
     "Only after its repair, give a member the right code"
   );
+}
+
+function hasDiffered(verification: Verification | undefined): boolean {
+  const { outcome, members = [] } = verification ?? {};
+  return outcome === "no-majority" || members.some(({ mismatches }) => mismatches > 0);
 }
 
 type Numbered = Pick<Verification, "term" | "number">;

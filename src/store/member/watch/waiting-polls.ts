@@ -122,6 +122,12 @@ export class WaitingPolls {
     if (first !== undefined && this.#recent.ageOf(first.mark) > OLD) this.#endOverdue();
   }
 
+  /** Ends all polls without an answer, so that their queries run again. */
+  repeatAll(): void {
+    for (const group of [...this.#byKey.values(), ...this.#byPrefix.values()])
+      this.#end(group, undefined);
+  }
+
   #add(selection: Selection): Group {
     const { isPrefix, text } = selection;
     const group = new Group(selection, this.#clock.now() + PROGRESS_EVERY_MS, this.#recent.mark);

@@ -57,6 +57,12 @@ export class Watches {
     this.#recent.reset(index, saved);
   }
 
+  /** Forgets the changes before a log index, so that all clients with an earlier position load their keys again. */
+  forgetBefore(index: LogIndex): void {
+    this.#recent.reset(index);
+    this.#waiting.repeatAll();
+  }
+
   query(query: ChangesQuery): ChangesAnswer | Wait | Promise<Wait> {
     // The answer is not made before there is room for it.
     const { pause } = this.#pace;

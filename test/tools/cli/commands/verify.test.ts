@@ -74,6 +74,22 @@ async function deleteKey(path: string): Promise<void> {
   await database.close();
 }
 
+test("store rule 409: a cache and a watch that a wrong member has filled are right after its repair", async () => {
+  const { cluster, client, run, tamper, endLoad } = await loadedCluster();
+  await tamper(deleteKey);
+  await endLoad();
+  await makeLeader(client, "n2");
+  await using reader = Client.connect({ endpoints: [cluster.endpoints[1] ?? ""] });
+  using cache = await reader.cache({ prefix: "user/123" });
+  const events = reader.watch({ key: "user/1234" });
+  expect([cache.size, (await events.next()).value]).toMatchObject([9, { changes: [] }]);
+
+  expect(await run("repair", "n2", "--yes")).toMatchObject({ code: 0 });
+
+  await expect.poll(() => cache.get("user/1234"), { timeout: LONG_TIMEOUT_MS }).toBe(9);
+  for await (const { type, changes } of events) if (type === "state" && changes.length === 1) break;
+});
+
 test("a lost key is found, the member stops answering, and repair heals it, all under load", async () => {
   const { folder, cluster, client, run, tamper, untilQuarantine, endLoad } = await loadedCluster();
   expect(await run("verify")).toMatchObject({
