@@ -347,11 +347,10 @@ describe("the recordings are complete (if not, run npm run tool -- record-format
 
     const paths = (await Promise.all(versions.map(recordsOf))).flatMap(Object.keys);
 
-    // "format" gets its record when the version first rises. The others only have records while a command is being applied, or between the ticks of a series.
+    // These only have records while a command is being applied, or between the ticks of a series.
     const empty = names.filter((name) => !paths.some((path) => path.startsWith(`${name}/`)));
     expect(empty).toEqual([
       "undo",
-      "format",
       "left-keys",
       "left-locks",
       "left-workers",
@@ -360,10 +359,6 @@ describe("the recordings are complete (if not, run npm run tool -- record-format
       "touched-queues",
       "discarded-signal-ids",
       "discarded-journals",
-      // The first recording after that of 0.4.0 must have these.
-      ...(versions.at(-1) === "0.4.0"
-        ? ["used-id-ends", "used-id-lists", "used-ids", "used-id-order"]
-        : []),
     ]);
   });
 
