@@ -121,7 +121,9 @@ class Load {
     const customer = new Repeated(async () => {
       deposits += 1;
       assert.equal(await client.use(bank).deposit(name), deposits);
-      const { id } = await client.queue("orders").enqueue(null, { maxAttempts: 20 });
+      // Only the new build remembers given ids, and must not begin while an old member runs.
+      const given = deposits % 2 === 0 ? `${name}-${deposits}` : undefined;
+      const { id } = await client.queue("orders").enqueue(null, { id: given, maxAttempts: 20 });
       this.jobs.push(id);
       await client.lock("door").run(({ token }) => {
         assert(token > this.#token, `the token ${token} follows ${this.#token}`);
