@@ -237,6 +237,8 @@ export class Verifier implements Part {
     const minutes = Math.max(0, Math.round((clock.wallTime() - time) / 60_000));
     const when = isPast ? `the last check, ${minutes} min ago, found that ` : "";
     if (verification !== this.last) logger[level](when + describeVerification(verification));
+    if (hasDiffered(verification) || hasDiffered(this.last))
+      this.#settings.extension.onDispute?.(verification.index);
     this.last = verification;
     this.#isOwn = isOwn;
     const before = this.quarantine;
@@ -256,6 +258,11 @@ export class Verifier implements Part {
     if (message.to === this.#settings.raft.id) this.#receive(message);
     else this.#settings.transport.send(message);
   }
+}
+
+function hasDiffered(verification: Verification | undefined): boolean {
+  const { outcome, members = [] } = verification ?? {};
+  return outcome === "no-majority" || members.some(({ mismatches }) => mismatches > 0);
 }
 
 type Numbered = Pick<Verification, "term" | "number">;
