@@ -96,6 +96,11 @@ export interface Extension<Result = unknown> {
 
   // Between the members
 
+  /**
+   * Called on each member after a comparison of the states at this log index, if they have differed in it or in the one before. Clients may
+   * have read wrong values up to then.
+   */
+  onDispute?(index: LogIndex): void;
   readonly announcer?: Announcer | undefined;
   readonly supervised?: Supervised | undefined;
 }
@@ -233,6 +238,8 @@ export interface MachineHost {
   /** Returns the log index of the snapshot with which a restart would begin. */
   savedIndex(): LogIndex;
   leader(): NodeId | undefined;
+  /** Asks for a comparison of the states from this index on. Returns whether one has ended without a majority against this member. */
+  compare(index: LogIndex): boolean;
 }
 
 /** Describes slow work of a state machine. The node reads these fields in each turn. */
