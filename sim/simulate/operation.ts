@@ -65,12 +65,12 @@ export class NamedCall {
 }
 
 /** The function of the user behind each read that gets the real state. */
-const bareReads = new WeakMap<object, unknown>();
+const bareReads = new WeakMap<object, Function>();
 
 /** Returns the query of a read with `unsafeBareState`. @internal */
 export function bareRead(select: unknown): unknown {
   const query = withBareState(select);
-  if (typeof query === "function") bareReads.set(query, select);
+  if (typeof select === "function") bareReads.set(query as object, select);
   return query;
 }
 

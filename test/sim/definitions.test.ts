@@ -41,13 +41,14 @@ test("seeds with changed code keep what was acknowledged, without any excuse @sl
     expect([...ends].join()).toContain(text);
 });
 
+const deploymentsOf = async (schedule: Schedule) => {
+  const application = new MistakesApplication(schedule);
+  const deploy = vi.spyOn(application.codes, "set");
+  await runApplication(application, schedule, {});
+  return deploy.mock.calls;
+};
+
 test("a shorter run of mistakes with another seed begins with the same deployments @slow", async () => {
-  const deploymentsOf = async (schedule: Schedule) => {
-    const application = new MistakesApplication(schedule);
-    const deploy = vi.spyOn(application.codes, "set");
-    await runApplication(application, schedule, {});
-    return deploy.mock.calls;
-  };
   const drawn = { ...generate(1, { profile: "mistakes" }), operations: [], liveness: false };
   const all = await deploymentsOf(drawn);
 

@@ -174,7 +174,10 @@ export class CustomApplication implements Application<CustomOperation> {
     supervised.decide = this.#recorded(supervised.decide.bind(supervised));
     supervised.whileLeading = this.#recorded((cluster) => {
       const command = whileLeading(cluster);
-      if (command === undefined) return void this.#leaderCommands.onRest();
+      if (command === undefined) {
+        this.#leaderCommands.onRest();
+        return undefined;
+      }
       const text = commandText(command, MARK.parsed);
       this.#world?.onOwnCall(slot, `whileLeading proposes ${text}`);
       this.#leaderCommands.onCommand(text);

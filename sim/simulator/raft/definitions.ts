@@ -124,7 +124,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
   constructor({ seed, programSeed = seed }: Schedule) {
     this.#program = new Program(programSeed);
     this.#model = new ProgramModel(this.#program, this.#report);
-    this.#replicas = new Replicas({
+    this.#replicas = new Replicas(seed, {
       isSlow: this.#program.features.has("slices"),
       onCommitted: (run) => this.#onCommitted(run),
       onApply: (slot, { notes }) => {

@@ -119,7 +119,7 @@ export class MistakesApplication implements Application<DirectCall> {
   constructor(schedule: Schedule) {
     const rng = new Rng(schedule.programSeed ?? schedule.seed, "affected payments");
     [this.#mistake, this.#every] = [mistakeOf(schedule), rng.pick([1, 3, 7])];
-    this.#replicas = new Replicas({
+    this.#replicas = new Replicas(schedule.seed, {
       isSlow: rng.chance(400_000),
       onCommitted: ({ notes }) => notes.forEach((payment) => this.#onCommitted(payment)),
     });

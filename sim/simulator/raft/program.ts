@@ -222,7 +222,7 @@ export function read(state: object, field: Field): unknown {
   return Reflect.get(state, Array.isArray(state) ? FIELDS.indexOf(field) : field);
 }
 
-export function write(state: object, field: Field, value: unknown): void {
+function write(state: object, field: Field, value: unknown): void {
   if (isMap(state)) state.set(field, value);
   else setField(state, Array.isArray(state) ? `${FIELDS.indexOf(field)}` : field, value);
 }

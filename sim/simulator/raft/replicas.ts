@@ -30,8 +30,10 @@ import { DirectWorkload, type DirectCall, type Send } from "./workload.ts";
 /** The name of each simulated definition. */
 export const NAME = "rows";
 
-/** Time in milliseconds that each command, and each step of a snapshot or a comparison, takes on a slow member. */
+/** Time in milliseconds that a command, or a step of a snapshot or a comparison, takes on a slow member. */
 const STEP_MS = 10;
+/** Chance that it takes this time. The quick commands between two slow ones share a draft. */
+const SLOW_PPM = 250_000;
 /** Time in milliseconds between two attempts to compare the states at the end. */
 const RETRY_MS = 250;
 const MAX_BURST = 8;
@@ -73,10 +75,12 @@ export class Replicas<Note> {
   readonly #replicas = new Map<RaftNode, Replica>();
   readonly #runs = new Runs<Note>();
   readonly #committed = new WeakSet<SeenRun<Note>>();
+  readonly #rng: Rng;
   #scanned = 0;
   #world: WorkloadWorld<DirectCall> | undefined;
 
-  constructor(parts: ReplicasParts<Note>) {
+  constructor(seed: number, parts: ReplicasParts<Note>) {
+    this.#rng = new Rng(seed, "slow steps");
     this.#parts = parts;
   }
 
@@ -89,7 +93,7 @@ export class Replicas<Note> {
     const defined = stateMachineOf(definition, limits);
     const { runner, supervised } = defined.extension ?? {};
     this.machines.set(slot, defined.machine);
-    if (this.#parts.isSlow) slowDown(supervised as Supervised);
+    if (this.#parts.isSlow) slowDown(supervised as Supervised, this.#rng);
     this.#runs.watch(runner as Runner, { onEnd: (run, isLogged) => this.#count(run, isLogged) });
     // A member can apply an entry in the step in which it commits it, and the golden log grows only at the end of that step.
     const apply: typeof defined.apply = (entries) => {
@@ -107,7 +111,7 @@ export class Replicas<Note> {
   /** Must be called by each command and by `upgrade`. Reports a function that runs anywhere else than in a leader's run. */
   onRun({ clock, report }: MemberPlace, note: Note): void {
     if (!this.#runs.note(note)) report?.("applied-once", "runs a command that is in the log");
-    if (this.#parts.isSlow) clock.block(STEP_MS);
+    if (this.#parts.isSlow && this.#rng.chance(SLOW_PPM)) clock.block(STEP_MS);
   }
 
   /** Implements `ApplicationChecks.onCommit`. */
@@ -198,12 +202,12 @@ export class Replicas<Note> {
 }
 
 /** Makes the state machine's own work take time, so that other events come between its slices. */
-function slowDown(machine: Supervised): void {
+function slowDown(machine: Supervised, rng: Rng): void {
   const start = machine.start.bind(machine);
   let workedMs = 0;
   machine.start = ({ clock, ...host }) => {
     const slow: Clock = {
-      now: () => clock.now() + (workedMs += STEP_MS),
+      now: () => clock.now() + (workedMs += rng.chance(SLOW_PPM) ? STEP_MS : 0),
       defer: (callback) => void clock.setTimer(STEP_MS, callback),
       soon: (callback) => clock.soon(callback),
       setTimer: (delayMs, callback) => clock.setTimer(delayMs, callback),

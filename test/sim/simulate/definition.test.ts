@@ -263,12 +263,14 @@ const countdown = (step: number) => ({
     left === 0 ? undefined : (["take", step] as const),
 });
 
-test("a whileLeading that works off a backlog passes, and one that never comes to rest fails", async () => {
-  const run = (step: number) =>
-    simulate({ ...CALM, stateMachine: countdown(step), workload: ({ propose }) => propose("add") });
+const runCountdown = (step: number) =>
+  simulate({ ...CALM, stateMachine: countdown(step), workload: ({ propose }) => propose("add") });
 
-  await run(1);
-  await expect(run(0)).rejects.toThrow(/^restless: whileLeading never comes to rest: .* take 0\n/);
+test("a whileLeading that works off a backlog passes, and one that never comes to rest fails", async () => {
+  await runCountdown(1);
+  await expect(runCountdown(0)).rejects.toThrow(
+    /^restless: whileLeading never comes to rest: .* take 0\n/,
+  );
 });
 
 test("the story of a violation shows the commands of whileLeading", async () => {

@@ -257,13 +257,16 @@ test("the clock and random numbers in a command and in upgrade do not change the
   await expect(releaseWith(1)).rejects.toThrow("state.last is 1 instead of 0");
 });
 
-test("a refusal after a change has the same meaning as one before it", async () => {
-  const previous = { ...v1, commands: { sell: (_: object, __: number): number => refuse() } };
-  const sell: Sell = (state, euros) => addCents(state, euros) && refuse();
+const refuseLate: Sell = (state, euros) => addCents(state, euros) && refuse();
 
+test("a refusal after a change has the same meaning as one before it", async () => {
+  const previous = {
+    ...v1,
+    commands: { sell: refuse as (state: object, euros: number) => number },
+  };
   const { answered } = await simulate({
     ...CALM,
-    stateMachine: { ...v2, previous, commands: { ...v2.commands, sell } },
+    stateMachine: { ...v2, previous, commands: { ...v2.commands, sell: refuseLate } },
     async workload({ propose }) {
       await propose("sell", 3).catch(() => undefined);
       await propose("sellCents", 1);

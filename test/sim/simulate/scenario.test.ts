@@ -173,13 +173,13 @@ test.each<[string, (cluster: ScenarioCluster) => unknown]>([
   expect(message).toContain(`stuck: after 2000 ms, the script still waits for ${what}`);
 });
 
-test("an acknowledged date stays after restarts with other clocks and other code @slow", async () => {
-  const visits = (shift: number) => ({
-    name: "visits",
-    initial: { at: 0 },
-    commands: { visit: (state: { at: number }) => (state.at = Date.now() + shift) },
-  });
+const visits = (shift: number) => ({
+  name: "visits",
+  initial: { at: 0 },
+  commands: { visit: (state: { at: number }) => (state.at = Date.now() + shift) },
+});
 
+test("an acknowledged date stays after restarts with other clocks and other code @slow", async () => {
   await scenario({ stateMachine: visits(0) }, async (cluster) => {
     const at = await (await cluster.leader()).propose("visit");
     for (const member of cluster.members) {
