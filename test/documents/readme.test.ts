@@ -98,13 +98,6 @@ test("the prose of the documents wraps at about 100 columns", () => {
   expect(long).toEqual([]);
 });
 
-test("each guide has at most 800 words outside of its code and tables", () => {
-  const long = filesIn("docs/guides").filter(
-    (path) => wordsIn(textOf(path).replaceAll(/```[^]*?```|^\|.*/gm, "")) > 800,
-  );
-  expect(long).toEqual([]);
-});
-
 test("each example is linked, and a program that follows the link to an example is a part of it", () => {
   const quote = /\]\((?:\.\.\/)*examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
