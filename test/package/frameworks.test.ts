@@ -59,7 +59,7 @@ const pick = (url: string) => (url.includes("/admin") ? page : url.includes("/v1
 const handler: Pick<typeof page, "fetch"> = { fetch: (request) => pick(request.url).fetch(request) };
 `;
 
-const GUIDE = guideText("fetch-handlers", "hono");
+const GUIDE = guideText("embedding", "hono");
 
 /** Returns the code of a route, from the table in the guide. */
 function routeOf(framework: string): string {
