@@ -40,7 +40,7 @@ test("a live page recovers from a failed first query, and from the 502 of a prox
   const statuses: number[] = [];
   page.on("response", (each) => each.url().endsWith("/live") && statuses.push(each.status()));
 
-  const follow = functionIn("docs/guides/live-updates.md", "function follow");
+  const follow = functionIn("docs/guides/keys.md", "function follow");
   const shown = await page.evaluate(`new Promise((show) => (${follow})("/live", show))`);
 
   expect([shown, statuses]).toEqual(["recovered", [200, 502, 200]]);

@@ -67,14 +67,7 @@ const programsIn = (text: string): readonly string[] =>
 
 /** Returns the first program in the guides of the store and its jobs that contains `text`. */
 function storeProgram(text: string): string {
-  const store = guideText(
-    "store",
-    "tables",
-    "transactions",
-    "watches",
-    "locks",
-    "service-discovery",
-  );
+  const store = guideText("keys", "tables", "locks");
   const program = programsIn(store + jobs).find((each) => each.includes(text));
   if (program === undefined) throw new Error(`no documented program contains ${text}`);
   return program;
@@ -273,7 +266,7 @@ describe("the programs in the guides of the store and its jobs", () => {
   });
 
   test("the documented store on a node of one's own serves its client @slow", async () => {
-    const [program = ""] = programsIn(textOf("docs/reference/store.md"));
+    const program = storeProgram("kvStore()");
     const use = `console.log((await db.put("a", 1)).status); ${end} for (const node of nodes) await node.stop();`;
     expect(await outputInFolder(program + use)).toBe("ok\n");
   });
