@@ -32,7 +32,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const machines = guideText("state-machine", "raft-clients", "test-state-machine", "state-on-disk");
-const jobs = guideText("jobs", "repeated-jobs", "failed-jobs", "topics", "cron", "test-jobs");
+const jobs = guideText("jobs", "repeated-jobs", "failed-jobs", "topics", "cron", "testing");
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
@@ -584,7 +584,7 @@ describe("the documented simulation of a state machine", () => {
 test("the documented simulation of a module fails with the documented message @slow", async () => {
   const run = exampleOf("simulate-module").replace("simulate({", "simulate({ shrinkRuns: 0,");
   const [, message = "", seed] =
-    /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(textOf("docs/guides/test-faults.md")) ?? [];
+    /shows it:\s+```\n([^]*?seed (\d+)[^]*?)\n\n/.exec(guideText("testing")) ?? [];
   expect(message).not.toBe("");
   // The guide shows only the first key.
   const output = (await simulationOf(run, Number(seed))).replace(/(state: .*?,).*/, "$1 ... }");
