@@ -355,17 +355,9 @@ test("the documented workflow ships and books each paid order once, and cancels 
     await payInCash("late", 5).catch(({ code }) => console.log(code));
     console.log(await queue.result("order-7"), (await db.get("revenue")).value, (await queue.get("late")).state);
     await db.close();`;
-  const pages = guideText(
-    "workflows",
-    "steps",
-    "undo",
-    "signals",
-    "child-workflows",
-    "long-workflows",
-    "inspect-workflows",
-  );
-  // Each page repeats the import that the set-up has.
-  const blocks = programsIn(pages.replaceAll(/^import .* from "quorate";$/gm, ""));
+  const page = guideText("workflows");
+  // The blocks repeat the import that the set-up has.
+  const blocks = programsIn(page.replaceAll(/^import .* from "quorate";$/gm, ""));
   const program = [setUp, ...blocks, use].join("\n");
 
   expect(await simulationOf(program, 1)).toBe(

@@ -220,7 +220,7 @@ describe("store rule 372: flow.ran keeps the old path", () => {
     await deploy(loop((flow) => step(flow, "ship")));
     await deploy(loop((flow) => step(flow, "fraud").then(() => step(flow, "ship"))));
     await go();
-    const guide = new URL("../../../../docs/guides/changing-workflows.md", import.meta.url);
+    const guide = new URL("../../../../docs/guides/workflows.md", import.meta.url);
     expect(readFileSync(guide, "utf8")).toContain(`\n${(await queue.get("a"))?.error}\n`);
 
     await deploy(
