@@ -10,20 +10,13 @@ import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "nod
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { FRAMEWORKS } from "../support/guides.ts";
 import { pathsIn } from "../support/paths.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
-/**
- * The programs for frameworks need other packages. They are files of the examples, which `npm run test:separate -- frameworks` runs. The tutorials have
- * no types, and `tutorials.test.ts` runs them.
- */
+/** The tutorials have no types, and `tutorials.test.ts` runs them. */
 const guides = pathsIn(join(root, "docs")).filter(
-  (name) =>
-    name.endsWith(".md") &&
-    !FRAMEWORKS.some((each) => name === `guides/${each}.md`) &&
-    !name.startsWith("tutorials/"),
+  (name) => name.endsWith(".md") && !name.startsWith("tutorials/"),
 );
 const documents = ["README.md", ...guides.map((name) => `docs/${name}`)];
 

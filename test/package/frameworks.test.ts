@@ -25,7 +25,7 @@ import { connect } from "../../src/index.ts";
 import { freePorts, temporaryFolder } from "../tools/cli/support.ts";
 import { IDS, memberEnvironment, Project, ROOT, Running } from "../support/example.ts";
 import type { Environment } from "../support/example.ts";
-import { guideText } from "../support/guides.ts";
+import { exampleReadme, guideText } from "../support/guides.ts";
 
 const WAIT = { timeout: 90_000, interval: 200 };
 
@@ -59,7 +59,7 @@ const pick = (url: string) => (url.includes("/admin") ? page : url.includes("/v1
 const handler: Pick<typeof page, "fetch"> = { fetch: (request) => pick(request.url).fetch(request) };
 `;
 
-const GUIDE = guideText("embedding", "hono");
+const GUIDE = guideText("embedding");
 
 /** Returns the code of a route, from the table in the guide. */
 function routeOf(framework: string): string {
@@ -433,7 +433,8 @@ test("the recipes of the guide share logins and rate limits between two processe
   await service.sh(
     "npm install --no-audit hono@4.13.29 hono-rate-limiter@0.5.4 better-auth@1.7.33",
   );
-  const recipes = [...GUIDE.matchAll(/```ts\n(import [^]*?)```/g)].map(([, code]) => code).join("");
+  const blocks = exampleReadme("hono").matchAll(/```ts\n(import [^]*?)```/g);
+  const recipes = [...blocks].map(([, code]) => code).join("");
   // Each process has its own users, so only the store can tell the second one about a session.
   const database = `import { memoryAdapter } from "better-auth/adapters/memory";
     const database = memoryAdapter({ user: [], account: [] });\n`;

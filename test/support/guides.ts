@@ -9,7 +9,12 @@ export function guideText(...names: readonly string[]): string {
     .join("\n");
 }
 
-/** Each of these frameworks has a guide and a folder in `examples` with its name. */
+/** Returns the README of a folder in `examples`. */
+export function exampleReadme(name: string): string {
+  return readFileSync(new URL(`../../examples/${name}/README.md`, import.meta.url), "utf8");
+}
+
+/** Each of these frameworks has a folder in `examples`, whose README is its guide. */
 export const FRAMEWORKS = [
   "express",
   "hono",

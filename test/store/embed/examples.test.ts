@@ -7,7 +7,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { createSecret } from "../../../src/index.ts";
 import { freePorts, LONG_TIMEOUT_MS, quorate } from "../../tools/cli/support.ts";
 import { ask, IDS, memberEnvironment, Project, ROOT } from "../../support/example.ts";
-import { FRAMEWORKS, guideText } from "../../support/guides.ts";
+import { exampleReadme, FRAMEWORKS, guideText } from "../../support/guides.ts";
 
 const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 
@@ -35,8 +35,8 @@ test("the examples in TypeScript compile in strict mode, and have no casts @slow
 test("the guides to frameworks quote whole files of their examples, which have the same module", () => {
   const folders = ["express", ...FRAMEWORKS];
   // The recipes for logins are not a part of an example.
-  const pages = ["frameworks", ...FRAMEWORKS].map((name) =>
-    guideText(name).replace(/^## Logins[^]*/m, ""),
+  const pages = [guideText("frameworks"), ...FRAMEWORKS.map(exampleReadme)].map((text) =>
+    text.replace(/^## Logins[^]*/m, ""),
   );
   const quotes = pages.flatMap((text, at) =>
     [...text.matchAll(/```[jt]s\n(?:\/\/ (.*)\n)?([^]*?)```/g)].map(([, file, code]) => ({
