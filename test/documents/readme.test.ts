@@ -32,7 +32,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const machines = guideText("state-machine", "raft-clients", "test-state-machine", "state-on-disk");
-const jobs = guideText("jobs", "repeated-jobs", "failed-jobs", "topics", "cron", "testing");
+const jobs = guideText("jobs", "repeated-jobs", "failed-jobs", "topics", "cron");
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
@@ -586,7 +586,8 @@ test("the documented simulation of a module fails with the documented message @s
 test("the documented simulation of a handler fails with the documented message, and passes without the mistake @slow", async () => {
   const program = exampleOf("simulate-jobs");
   const run = program.replace("simulate({", "simulate({ shrinkRuns: 0,");
-  const message = /customer\s+pays\s+twice:\s+```\n([\s\S]*?)\n\n/.exec(jobs)?.[1] ?? "";
+  const guide = guideText("testing");
+  const message = /customer\s+pays\s+twice:\s+```\n([\s\S]*?)\n\n/.exec(guide)?.[1] ?? "";
   expect(message).not.toBe("");
   // The run of this seed is short.
   expect(withoutNumbers(await simulationOf(run, 4))).toContain(withoutNumbers(message));
