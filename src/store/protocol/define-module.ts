@@ -93,7 +93,7 @@ export interface TableBuilder<
   /**
    * Appends a migration, which each existing row passes exactly once. `run` gets the row as it is stored, with all fields and without
    * defaults, and returns the new row. It must be pure and synchronous. Once it is deployed, it must stay in the code, with its `name` of up to
-   * 64 letters, digits, "_", "." or "-". The last one must return the type of the table. See docs/guides/migrations.md.
+   * 64 letters, digits, "_", "." or "-". The last one must return the type of the table. See docs/guides/releases.md.
    */
   migrate<Row extends (Input & AnyRow) | AnyRow>(
     name: string,
@@ -260,7 +260,7 @@ const RESERVED_INDEXES = [
 export function table<Value extends Plain<Value>>(): TableBuilder<Value>;
 /**
  * Declares a table with a schema. Writes store its output, or throw `RAFT_INVALID_COMMAND` with `issues`. Reads return its output, too, so
- * defaults hold for old rows. See docs/guides/schema-changes.md. Throws `RAFT_INVALID_OPTION` if the schema is invalid.
+ * defaults hold for old rows. See docs/guides/releases.md. Throws `RAFT_INVALID_OPTION` if the schema is invalid.
  */
 export function table<Value extends Plain<Value>, Input = Value>(
   schema: StandardSchema<Input, Value>,
