@@ -44,7 +44,7 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
    * a membership change is stuck, or why a voter is not replaced. `undefined` if there is nothing to explain.
    */
   readonly waitingFor: string | undefined;
-  /** Whether a member with a definition needs an operator: it answers no clients, cannot save its state, or cannot switch to the next version. */
+  /** Whether a member with a definition needs an operator: it cannot switch to the next version, or an exception of 0.4.0 is not confirmed. */
   readonly needsOperator?: boolean | undefined;
   /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
   readonly progress?: string | undefined;

@@ -48,7 +48,7 @@ export interface RemoteStatus {
    * `undefined`.
    */
   readonly waitingFor: string | undefined;
-  /** Whether a member with a definition needs an operator: it answers no clients, cannot save its state, or cannot switch to the next version. */
+  /** Whether a member with a definition needs an operator: it cannot switch to the next version, or an exception of 0.4.0 is not confirmed. */
   readonly needsOperator?: boolean | undefined;
   /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
   readonly progress?: string | undefined;

@@ -157,7 +157,7 @@ export class Metrics {
   readonly #needsOperator = new Metric(
     "gauge",
     "quorate_needs_operator",
-    "1 if a member of replicate answers no clients after an exception, cannot save its state, or cannot switch to the next version.",
+    "1 if a member of replicate cannot switch to the next version, or waits for a member that has run commands with 0.4.0.",
   );
   readonly #certificateEnd = new Metric(
     "gauge",

@@ -117,8 +117,11 @@ export class CommandReplay {
     } finally {
       this.#state.thawRoot();
     }
-    if (isRefusal(readable(returned)) && this.watermark?.hasSucceeded(entry, index) === true)
+    const [refuses, before] = [isRefusal(readable(returned)), this.watermark?.outcomeOf(entry, index)];
+    if (refuses && before === "success")
       throw needsFormerBuild(`this code refuses command ${index} (${name}), which has succeeded`);
+    if (!refuses && before === "refusal")
+      throw needsFormerBuild(`this code accepts command ${index} (${name}), which was refused`);
     return oldResultLine(returned);
   }
 

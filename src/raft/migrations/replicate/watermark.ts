@@ -26,7 +26,7 @@ export class Watermark {
     if (last > host.logAtStart.index || !rows.every((row) => row.every(Number.isSafeInteger)))
       return;
     this.index = last;
-    for (const row of rows) for (const number of row.slice(1)) this.#refusals.add(Math.abs(number));
+    for (const row of rows) for (const number of row.slice(1)) this.#refusals.add(number);
   }
 
   /** Returns whether an earlier process has shown the effect of this entry, or `undefined` if that is unknown. */
@@ -38,9 +38,10 @@ export class Watermark {
     return this.index === undefined ? undefined : index <= this.index;
   }
 
-  /** Whether the command with this number has succeeded in an earlier process. */
-  hasSucceeded(entry: Position, number: number): boolean {
-    return this.wasShown(entry) === true && !this.#refusals.has(number);
+  /** Returns what an earlier process has answered to the command with this number, or `undefined` if that is unknown. */
+  outcomeOf(entry: Position, number: number): "success" | "refusal" | undefined {
+    if (this.wasShown(entry) !== true || this.#refusals.has(-number)) return undefined;
+    return this.#refusals.has(number) ? "refusal" : "success";
   }
 
   /** Call it before the state after this entry is shown. This build writes no watermark, so the file would then claim too little. */
