@@ -143,28 +143,28 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: 'An instance of the release {{ $labels.release }} does not say ready. "quorate release" says why.'
-          guide: docs/guides/held-releases.md
+          guide: docs/guides/releases.md
       - alert: QuorateMigrationFailed
         expr: quorate_migration_failed_rows > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'A migration of {{ $labels.table }} has failed for some rows. "quorate release" names them.'
-          guide: docs/guides/migrations.md
+          guide: docs/guides/releases.md
       - alert: QuorateInvalidRows
         expr: increase(quorate_invalid_row_reads_total[30m]) > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: 'Calls meet invalid rows. "quorate release check" names them.'
-          guide: docs/guides/schema-changes.md#invalid-rows
+          guide: docs/guides/releases.md#invalid-rows
       - alert: QuorateIndexConflicts
         expr: quorate_index_conflicts > 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "The index {{ $labels.index }} has duplicates, or lacks rows with long strings."
-          guide: docs/guides/held-releases.md
+          guide: docs/guides/releases.md
       - alert: QuorateMixedVersions
         expr: count by (job, namespace) (count by (job, namespace, version) (quorate_build_info)) > 1
         for: 6h
@@ -199,4 +199,4 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "A decided transaction still waits for {{ $labels.participant }}."
-          guide: docs/guides/two-phase-failures.md#see-what-is-unfinished
+          guide: docs/guides/two-phase.md#see-what-is-unfinished
