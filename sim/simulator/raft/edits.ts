@@ -49,6 +49,19 @@ export function rowsOf(rng: Rng): object {
   return rng.pick([rows, rows, new Set(rows), new Map(entries), Object.fromEntries(entries)]);
 }
 
+/** Works on a list of rows that all commands share, so that each meets the moves and the copies of the one before. Returns the list to keep. */
+export function worked(given: unknown, rng: Rng): unknown[] {
+  const rows = (given ?? []) as { id: number; turns: number }[];
+  while (rows.length < 10) rows.push({ id: rng.below(1000), turns: 0 });
+  const at = rng.below(rows.length);
+  const how = rng.pick(["count", "count", "take", "insert", "filter"] as const);
+  if (how === "filter") return rows.filter((_, position) => position !== at);
+  if (how === "count") (rows[at] as (typeof rows)[0]).turns += 1;
+  else if (how === "take" || rows.length > 14) rows.shift();
+  else rows.splice(at, 0, { id: rng.below(1000), turns: 0 });
+  return rows;
+}
+
 /** Locks an object, as libraries such as immer do. */
 export function lock(target: object, rng: Rng): void {
   if (target instanceof Uint8Array) return;

@@ -14,7 +14,7 @@ import { MILLION, Rng } from "../util/random.ts";
 import { Swarm } from "../util/swarm.ts";
 import { describeValue, isObject, setField, valuesOf } from "../util/values.ts";
 import { change, CHANGES, childrenOf, copied, copyable, lock } from "./edits.ts";
-import { rebuilt, rowsOf, storable } from "./edits.ts";
+import { rebuilt, rowsOf, storable, worked } from "./edits.ts";
 import { isPlanned } from "./workload.ts";
 
 const FEATURES = [
@@ -22,6 +22,7 @@ const FEATURES = [
   "rollback",
   "members",
   "parts",
+  "queue",
   "short sessions",
   "slices",
   "small limits",
@@ -38,7 +39,18 @@ const ENDINGS = ["nothing", "input", "part", "large", "function", "refusal", "ex
 /** The commands, each with the versions that have it. */
 const VERSIONS = { kept: [1, 2], "a name/é": [1, 2], removed: [1], added: [2], unknown: [] };
 /** The fields of the state. In an array, they are its items. */
-const FIELDS = ["count", "digest", "dueAt", "foreign", "padding", "a", "b", "c", "added"] as const;
+const FIELDS = [
+  "count",
+  "digest",
+  "dueAt",
+  "foreign",
+  "padding",
+  "queue",
+  "a",
+  "b",
+  "c",
+  "added",
+] as const;
 const SLOTS = ["a", "b", "c"] as const;
 /** Values that cannot be stored, and so fail their command. */
 const FOREIGN = [
@@ -164,6 +176,7 @@ export class Program {
     write(state, "count", count);
     const digest = Math.imul(Number(read(state, "digest") ?? 0), 31) + input.id + info.version;
     write(state, "digest", (digest + now) | 0);
+    if (this.features.has("queue")) write(state, "queue", worked(read(state, "queue"), rng));
     for (let left = input.id < 0 ? 0 : rng.pick([0, 0, 1, 3]); left > 0; left -= 1)
       this.edit(state, { ...input, edit: rng.pick(COMMON_EDITS) }, rng, info.time);
     this.edit(state, input, rng, info.time);

@@ -25,7 +25,7 @@ import type { Ghost } from "../safety/ghost.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 import { Rng } from "../util/random.ts";
 import { Runs, type SeenRun } from "./runs.ts";
-import { DirectWorkload, type DirectCall, type Send } from "./workload.ts";
+import { DirectWorkload, isPlanned, type DirectCall, type Send } from "./workload.ts";
 
 /** The name of each simulated definition. */
 export const NAME = "rows";
@@ -46,6 +46,8 @@ export interface Replica {
   readonly machine: Machine;
   /** Makes calls as a remote client does. */
   readonly client: RaftClient;
+  /** Closes its connection to the leader. The requests that it has sent still arrive. */
+  readonly disconnect: () => void;
 }
 
 export interface ReplicasParts<Note> {
@@ -125,7 +127,7 @@ export class Replicas<Note> {
 
   /** Implements `Application.workload`. */
   workload(world: WorkloadWorld<DirectCall>, send: Send): Workload<DirectCall> {
-    const direct = new DirectWorkload(world, send, true);
+    const direct = new DirectWorkload(world, this.#withDisconnects(world, send), true);
     this.#world = world;
     return {
       history: direct.history,
@@ -137,6 +139,18 @@ export class Replicas<Note> {
       burst: (slot, count) => direct.burst(slot, Math.min(count, MAX_BURST)),
       callByAll: (deadlineMs) => direct.callByAll(deadlineMs),
       finish: () => [this.#compare(world)],
+    };
+  }
+
+  /** In half of the seeds, some writes lose their connection. The client sends them again, so the leader gets copies of runs in flight. */
+  #withDisconnects({ schedule, scheduler }: WorkloadWorld<DirectCall>, send: Send): Send {
+    const rng = new Rng(schedule.seed, "disconnects");
+    const ppm = rng.pick([0, 0, 50_000, 200_000]);
+    return (node, request, signal) => {
+      const replica = request.kind === "write" && isPlanned(request.id) ? this.of(node) : undefined;
+      if (replica !== undefined && rng.chance(ppm))
+        scheduler.after(rng.between(20, 3000), KIND.fault, undefined, replica.disconnect);
+      return send(node, request, signal);
     };
   }
 
@@ -195,7 +209,8 @@ export class Replicas<Note> {
     const client = new Calls(options, {}, undefined, limits);
     const [member, machine] = [new MemberCalls(node, client), this.machines.get(slot) as Machine];
     const calls = new DefinitionCalls(member, machine);
-    const replica = { slot, member, machine, calls, client: new RaftClient(client) };
+    const disconnect = (): void => network.disconnect(actor);
+    const replica = { slot, member, machine, calls, client: new RaftClient(client), disconnect };
     this.#replicas.set(node, replica);
     this.#parts.onReplica?.(replica);
   }
