@@ -1,7 +1,6 @@
 /** The files of a log on a slow disk: writes and reads take time, and writes can be held back or made to fail. */
 
 import type { Clock } from "../../src/raft/interfaces/clock.ts";
-import type { ScratchFile } from "../../src/raft/interfaces/storage.ts";
 import type { LogFile, LogFolder } from "../../src/raft/storage/log/folder.ts";
 
 /** The failure of a write. */
@@ -81,10 +80,6 @@ export class SlowFolder implements LogFolder {
 
   sync(): Promise<void> {
     return this.#folder.sync();
-  }
-
-  openScratch(): ScratchFile | undefined {
-    return this.#folder.openScratch?.();
   }
 
   close(): Promise<void> {

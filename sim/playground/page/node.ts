@@ -74,5 +74,5 @@ export const readFileSync = ({ pathname }: URL): unknown =>
 function missing(): never {
   throw new Error("this function of Node is missing in a browser");
 }
-export { missing as existsSync, missing as isDeepStrictEqual };
+export { missing as existsSync, missing as hash, missing as isDeepStrictEqual };
 export { missing as createRequire, missing as getHeapStatistics, missing as randomInt };

@@ -6,7 +6,7 @@
 import type { RaftError } from "../errors.ts";
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
-import { encodeQuery, limitSize, MAX_QUERY_BYTES } from "../protocol/requests.ts";
+import { limitSize, MAX_QUERY_BYTES } from "../protocol/requests.ts";
 import { callRules, checkOptions, readRules, type Rules } from "../util/check-options.ts";
 import { warnOfJsonBug } from "../util/logging.ts";
 import { BOUNDS, type Bounds } from "../util/bounds.ts";
@@ -107,7 +107,7 @@ export class Calls {
   ): Promise<Value> {
     if (options !== NO_OPTIONS) checkOptions(options, readRules);
     const type = READ_TYPES[options.consistency ?? this.settings.consistency];
-    const request = new ReadRequest(type, encodeQuery(query), false);
+    const request = new ReadRequest(type, query, false);
     request.confirmation = confirmation;
     return this.#dispatcher.run(request, accept, options);
   }
@@ -125,7 +125,7 @@ export class Calls {
     { signal, timeoutMs = Infinity, consistency = "linearizable" }: ReadOptions,
     timeline?: string,
   ): Promise<Value> {
-    const request = new ReadRequest(READ_TYPES[consistency], encodeQuery(query), true, timeline);
+    const request = new ReadRequest(READ_TYPES[consistency], query, true, timeline);
     const send = (): Promise<Value> => this.#dispatcher.run(request, accept, { signal, timeoutMs });
     // If the addresses are wrong, the caller would wait forever.
     if (timeoutMs === Infinity && !this.hasAnswered)

@@ -24,9 +24,10 @@ import type {
 import { resultFor, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import type { MachineOf } from "../definition/json-state.ts";
-import { format, identifier, throwIfInvalid } from "../util/check-options.ts";
+import { callRules, checkOptions, format, identifier, throwIfInvalid } from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
+import { read, watch } from "./queries.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
 import { encodeMemberRequest, type MemberRequest } from "../protocol/requests.ts";
 import type { CallOptions, ConnectOptions, ReadOptions } from "./options.ts";
@@ -130,15 +131,29 @@ export class RaftClient<
    * other calls, and is repeated if the client moves to another member.
    *
    * Rejects with `RAFT_QUERY_FAILED` if the state machine throws an error, or if its answer is not plain data or is longer than
-   * 8 MiB.
+   * 8 MiB. The queries and answers of a definition may have all values that its state can have.
    */
   read(
     ...asked: ReadArguments<QueryOf<MachineOf<Machine>>, ReadOptions>
   ): Promise<Answered<AnswerOf<MachineOf<Machine>>>> {
     const [query, options] = asked as [query?: unknown, options?: ReadOptions];
-    return orReject(() =>
-      this.#calls.read(query, acceptAnswer<AnswerOf<MachineOf<Machine>>>, options),
-    );
+    return orReject(() => read(this.#calls, query, options) as Promise<Answered<never>>);
+  }
+
+  /**
+   * Yields what `read` would return, and then each different answer. It is for the members of `replicate` and `jsonState`, and goes on at
+   * another member after a failure, without going back to an older answer. A slow consumer skips answers, but gets the last one. The query
+   * runs at most every 10 ms, and all such watches together take about a fifth of a member's time at most.
+   *
+   * The loop ends with `signal` or `close`. It throws like `read`, but after the first answer it waits for a member without a limit. It throws
+   * `RAFT_UNSUPPORTED` for a class, and for members of 0.4.0.
+   */
+  watch(
+    ...asked: ReadArguments<QueryOf<MachineOf<Machine>>, Pick<CallOptions, "signal">>
+  ): AsyncIterableIterator<Answered<AnswerOf<MachineOf<Machine>>>> {
+    const [query, options = {}] = asked as [query?: unknown, options?: CallOptions];
+    checkOptions(options, { signal: callRules.signal });
+    return watch(this.#calls, query, options.signal) as AsyncIterableIterator<Answered<never>>;
   }
 
   /** Returns the status of the connected node, which is not necessarily the leader. */
@@ -255,16 +270,6 @@ function acceptResult<Result>(
   if ("value" in decoded) return { index, result: decoded.value as Result };
   const text = `the command was applied at index ${index}, but its result cannot be sent: ${decoded.problem}`;
   return Promise.reject(new RaftError("RAFT_APPLY_FAILED", text, { outcome: "unknown" }));
-}
-
-function acceptAnswer<Answer>(
-  index: LogIndex,
-  value: unknown,
-): Answered<Answer> | Promise<Answered<Answer>> {
-  const decoded = decodeResult(value);
-  if ("value" in decoded) return { index, answer: decoded.value as Answer };
-  const text = `the answer to the query cannot be sent: ${decoded.problem}`;
-  return Promise.reject(rejection("RAFT_QUERY_FAILED", text));
 }
 
 function acceptMembers(index: LogIndex, value: unknown): MembersChanged {

@@ -24,6 +24,7 @@ export class ConnectionState {
   readonly watch: NextLeaderWatch;
   /** The reason why the node must not receive commands and queries. */
   mismatch: RaftError | undefined;
+  takesExactQueries = false;
   /** The error that makes the client move to another node once the current frame has been handled. */
   moveReason: RaftError | undefined;
   /** The ids of requests that still wait on the node, although their calls have ended. */

@@ -18,11 +18,13 @@
  * caller's promise, would only be freed by a full garbage collection.
  */
 
+import { encode } from "../codec/msgpack.ts";
 import { onAbort } from "../util/scope.ts";
 import { RaftError, type RaftErrorCode } from "../errors.ts";
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { ClientSession } from "./session.ts";
-import type { ReadType } from "../protocol/requests.ts";
+import type { ExactQuery } from "../protocol/exact-query.ts";
+import { encodeQuery, type ReadType } from "../protocol/requests.ts";
 import { QUEUE_TIMEOUT_PART, type QueueTimeout } from "../util/load-shedding.ts";
 
 export type OperationRequest =
@@ -104,20 +106,42 @@ export class WriteRequest {
   }
 }
 
+/** A query in both forms, and the form of its last attempt. */
+export class TwoForms {
+  isExact = false;
+  readonly #plain: Uint8Array;
+  readonly #exact: Uint8Array;
+
+  constructor(plain: Uint8Array, exact: ExactQuery) {
+    this.#plain = plain;
+    this.#exact = encode(exact);
+  }
+
+  get bytes(): Uint8Array {
+    return this.isExact ? this.#exact : this.#plain;
+  }
+}
+
 export class ReadRequest {
   readonly type: ReadType;
-  readonly query: Uint8Array;
+  readonly forms: TwoForms | undefined;
+  readonly #query: Uint8Array | undefined;
   /** Whether the query is expected to wait for a change. */
   readonly isPoll: boolean;
   /** The only timeline in which the query makes sense, if any. */
   readonly timeline: string | undefined;
   confirmation: Confirmation | undefined = undefined;
 
-  constructor(type: ReadType, query: Uint8Array, isPoll: boolean, timeline?: string) {
+  constructor(type: ReadType, query: unknown, isPoll: boolean, timeline?: string) {
     this.type = type;
-    this.query = query;
+    if (query instanceof TwoForms) this.forms = query;
+    else this.#query = encodeQuery(query);
     this.isPoll = isPoll;
     this.timeline = timeline;
+  }
+
+  get query(): Uint8Array {
+    return this.#query ?? (this.forms as TwoForms).bytes;
   }
 
   /** Whether the answer may be arbitrarily old. */

@@ -9,7 +9,7 @@ import { nameOf } from "../core/bootstrap.ts";
 import { isVoter } from "../core/membership.ts";
 import { configurationOf, type RaftState } from "../core/state.ts";
 import type { LogIndex, NodeId } from "../core/types.ts";
-import { messageOf, rejection, type RaftError } from "../errors.ts";
+import { isRaftError, messageOf, rejection, type RaftError } from "../errors.ts";
 import type { Run } from "../interfaces/extension.ts";
 import { whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
@@ -116,6 +116,26 @@ export class Space implements Part {
       what,
     );
     return false;
+  }
+
+  /** Stages a chunk of `what`, and resolves with whether it has fitted. Another program can fill the disk between two measurements. */
+  async stage(id: string, chunk: number, bytes: Uint8Array, what: string): Promise<boolean> {
+    if (!this.hasRoomFor(bytes.length, what)) return false;
+    try {
+      await this.#settings.storage.stageChunk(id, chunk, bytes);
+      return true;
+    } catch (error) {
+      if (!isRaftError(error, "RAFT_NO_SPACE")) throw error;
+      this.#warn(`${what} does not fit on the disk: delete data or enlarge the disk`, what);
+      return false;
+    }
+  }
+
+  /** Like `stage`, for the snapshot of another member. */
+  async receive(id: string, chunk: number, bytes: Uint8Array): Promise<boolean> {
+    const fits = await this.stage(id, chunk, bytes, "the snapshot of another member");
+    if (!fits) this.#refusesUntil = this.#settings.clock.now() + SNAPSHOT_PAUSE_MS;
+    return fits;
   }
 
   /** Returns whether a member has asked this leader to send no snapshot now. */

@@ -6,12 +6,12 @@
  */
 
 import { isPromise } from "node:util/types";
-import { isError, RaftError, rejection } from "../errors.ts";
+import { isError, isRaftError, RaftError, rejection } from "../errors.ts";
 import type { Outcome, RaftErrorCode } from "../errors.ts";
 import { DECODE_RESULT } from "../interfaces/state-machine.ts";
 import { format, isObject } from "../util/check-options.ts";
 import { isRefusal, Refusal } from "../util/refusal.ts";
-import { fromText, toText, type Origin } from "./values.ts";
+import { fromText, MAX_TEXT_BYTES, toText, type Origin } from "./values.ts";
 
 /** The bytes of a command for a definition. The property `~call` carries the types of its name and input, and does not exist at runtime. */
 export type JsonCommand<Call> = Uint8Array & { readonly "~call": Call };
@@ -19,7 +19,7 @@ export type JsonCommand<Call> = Uint8Array & { readonly "~call": Call };
 /**
  * Encodes a command for `RaftClient.propose` or `RaftNode.propose`. The leader parses `input` with the command's schema. Pass the result
  * itself to `propose`, because a copy of its bytes gets an encoded result. Throws `RAFT_INVALID_COMMAND` with the path of a value that
- * cannot be stored.
+ * cannot be stored, and `RAFT_TOO_LARGE` for an input of more than 8 MiB.
  */
 export function jsonCommand<const Name extends string>(name: Name): JsonCommand<[Name]>;
 export function jsonCommand<const Name extends string, const Input>(
@@ -62,13 +62,14 @@ export function isCommandName(name: unknown): name is string {
   return typeof name === "string" && /^[^\p{Cc}\p{Cs}]{1,128}$/u.test(name);
 }
 
-/** Encodes a command. `isKnown` skips the check of the name. Throws `RAFT_INVALID_COMMAND`. @internal */
+/** Encodes a command. `isKnown` skips the check of the name. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. @internal */
 export function lineOf(name: string, input: unknown, isKnown = false): string {
   try {
     if (isKnown || isCommandName(name))
-      return input === undefined ? name : `${name}\t${toText("input", input)}`;
+      return input === undefined ? name : `${name}\t${toText("input", input, MAX_TEXT_BYTES)}`;
     throw new TypeError(`a command begins with a name of ${NAME_RULE}, not with ${format(name)}`);
   } catch (cause) {
+    if (isRaftError(cause, "RAFT_TOO_LARGE")) throw cause;
     throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
   }
 }
@@ -89,10 +90,10 @@ export function commandFrom(
 }
 
 /** Encodes what a command has returned, or its refusal. Throws like `toText`. @internal */
-export function resultLine(result: unknown): string {
+export function resultLine(result: unknown, maxBytes?: number): string {
   if (result === undefined) return "";
-  if (!isObject(result) || !isRefusal(result)) return toText("result", result);
-  return MARK.refusal + toText("refusal", { code: result.code, fields: result.fields });
+  if (!isObject(result) || !isRefusal(result)) return toText("result", result, maxBytes);
+  return MARK.refusal + toText("refusal", { code: result.code, fields: result.fields }, maxBytes);
 }
 
 /** @internal */

@@ -32,7 +32,7 @@ export interface CommandInfo {
 }
 
 /** A state and the commands that change it, for `replicate`, `jsonState` and `simulate`. `Previous` is the type of `previous`. */
-export interface Definition<State extends object, Commands, Previous = never> {
+export interface Definition<State extends object, Commands, Previous = never, Query = void, Answer = never> {
   /** Says what the data means, in 1 to 64 characters. Members, folders and backups with another name are refused, so never change it. */
   readonly name: string;
   /**
@@ -59,6 +59,11 @@ export interface Definition<State extends object, Commands, Previous = never> {
    */
   readonly commands: Commands;
   /**
+   * Answers `read` and `watch` of a `RaftClient`, or returns a `Wait`. Without it, the answer is the whole state. A client can send any query,
+   * so check it.
+   */
+  readonly query?: ((state: DeepReadonly<NoInfer<State>>, query: Query) => Answer) | undefined;
+  /**
    * Returns a command that is due as `[name, input]`, or `undefined`. The leader calls it every one to two heartbeat intervals, and less often
    * if it is slow. The command can come twice or after other commands, so it must decide again. An exception is logged.
    */
@@ -66,7 +71,7 @@ export interface Definition<State extends object, Commands, Previous = never> {
     | ((
         state: DeepReadonly<NoInfer<State>>,
         info: Pick<CommandInfo, "time" | "version">,
-      ) => NoInfer<unknown extends Commands ? [string, unknown?] : Call<Commands>> | undefined)
+      ) => NoInfer<unknown extends Commands ? readonly [string, unknown?] : Call<Commands>> | undefined)
     | undefined;
   /**
    * Raise it by one if you add a field, add or remove a command, or change what the state means. It becomes active when all members have it.
@@ -94,10 +99,10 @@ export interface Definition<State extends object, Commands, Previous = never> {
 }
 
 /** A `Definition` as a user writes it. The extra types give each command its state and input types, and compare it with `previous`. */
-export type CheckedDefinition<State extends object, Commands, Previous, Schemas> = Definition<
+export type CheckedDefinition<State extends object, Commands, Previous, Schemas, Query = never, Answer = unknown> = Definition<
   State,
   Commands,
-  Previous
+  Previous, Query, Answer
 > & {
   readonly commands: {
     readonly [Name in keyof Schemas]:
@@ -205,7 +210,7 @@ type BrokenContract<Name extends string> =
 
 /**
  * Returns its argument, with the types that `replicate` would infer. Use it for a definition in a file of its own, which `replicate`,
- * `simulate`, `scenario` and remote clients then share.
+ * `simulate`, `scenario` and remote clients then share. The type has only the fields that you give, so the next version can spread it.
  *
  * ```ts
  * export const till = defineState({
@@ -215,11 +220,13 @@ type BrokenContract<Name extends string> =
  * });
  * ```
  */
-export function defineState<State extends object, Commands, Schemas, Previous = never>(
-  definition: CheckedDefinition<State, Commands, Previous, Schemas>,
-): Definition<State, Commands, Previous> {
+export function defineState<State extends object, Commands, Schemas, Previous = never, Query = void, Answer = never, Given extends Field = Field>(
+  definition: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer> & { readonly [Name in Given]?: unknown },
+): Pick<Definition<State, Commands, Previous, Query, Answer>, Given | "name" | "initial" | "commands"> {
   return definition;
 }
+
+type Field = keyof Definition<object, unknown>;
 
 /** @internal */
 export type AnyRun = (state: object, input: unknown, info: CommandInfo) => unknown;
@@ -232,7 +239,7 @@ export type AnyCommands = Readonly<
 /** A definition without its types. @internal */
 export interface AnyDefinition extends Omit<
   Definition<object, AnyCommands>,
-  "previous" | "whileLeading"
+  "previous" | "whileLeading" | "query"
 > {
   readonly previous?: AnyDefinition | undefined;
   readonly whileLeading?: ((state: object, info: object) => unknown) | undefined;

@@ -147,15 +147,19 @@ export class HeldState {
     if (host === undefined || this.#values <= SMALL_VALUES) return;
     if (host.clock.now() < this.#heapSeenAt + HEAP_INTERVAL_MS) return;
     this.#heapSeenAt = host.clock.now();
-    const { used_heap_size: used, heap_size_limit: total } = getHeapStatistics();
-    // The heap limit includes the young generation, which a long-lived state cannot use.
-    const limit = Math.max(total - YOUNG_HEAP_BYTES, total / 4);
+    const [used, limit] = [getHeapStatistics().used_heap_size, heapLimit()];
     if (used < this.#warnAt * limit) return;
     this.#warnAt = used / limit + 0.15;
     host.logger.warn(
       `the heap has ${sizeOf(used)} of about ${sizeOf(limit)} in use, and a snapshot needs room, too: restart the members one by one with a larger --max-old-space-size, or delete data`,
     );
   }
+}
+
+/** Returns the size in bytes of the heap without the young generation, which long-lived values cannot use. */
+export function heapLimit(): number {
+  const total = getHeapStatistics().heap_size_limit;
+  return Math.max(total - YOUNG_HEAP_BYTES, total / 4);
 }
 
 function graceOf({ widest, objects }: Walk | Reader): number {

@@ -18,8 +18,8 @@ import type {
 } from "./definition.ts";
 import { isParsed, Machine, writesIn } from "./machine.ts";
 import { hasMark } from "./entries.ts";
+import { RemoteReads } from "./remote-reads.ts";
 import { CommandRunner } from "./runner.ts";
-import type { DeepReadonly } from "./values.ts";
 import { EarlierFormats } from "../migrations/replicate/earlier-formats.ts";
 import { MixedCluster } from "../migrations/replicate/mixed-cluster.ts";
 import type { ExtendedMachine } from "../interfaces/extension.ts";
@@ -43,7 +43,13 @@ type JsonState<Commands, Query, Answer> = {
 /** The type of a state machine, or that of the state machine of a definition. */
 export type MachineOf<Given> = Given extends StateMachine
   ? Given
-  : JsonState<CommandsOf<Given>, void, StatesOf<Given>>;
+  : QueryIn<Given> extends (state: never, query: infer Query) => infer Answer
+    ? [Answer] extends [never]
+      ? JsonState<CommandsOf<Given>, void, StatesOf<Given>>
+      : JsonState<CommandsOf<Given>, unknown extends Query ? Query | void : Query, Answer>
+    : never;
+
+type QueryIn<Given> = "query" extends keyof Given ? NonNullable<Given["query"]> : () => never;
 
 /**
  * Returns the state machine of a definition, for one `RaftNode`. It behaves as in `replicate`, which is the easier way, and logs through the
@@ -69,10 +75,7 @@ export function jsonState<
   Answer = State,
   Previous = never,
 >(
-  definition: CheckedDefinition<State, Commands, Previous, Schemas> & {
-    /** Answers a `read`, or returns a `Wait`. The caller gets a copy of the answer, which is the whole state by default. */
-    readonly query?: ((state: DeepReadonly<NoInfer<State>>, query: Query) => Answer) | undefined;
-  },
+  definition: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer>,
 ): JsonState<AllCommands<Commands, Previous>, Query, Answer> {
   checkOptions(definition, definitionRules, REQUIRED);
   return stateMachineOf(definition as object as AnyDefinition) as never;
@@ -93,6 +96,7 @@ export function stateMachineOf(definition: AnyDefinition, bounds?: Bounds): Defi
   const formats = new EarlierFormats(machine);
   const cluster = new MixedCluster(formats, coordinator, runner);
   const query = (asked: unknown): unknown => formats.query(asked);
+  const remote = new RemoteReads(machine, query);
   return {
     machine,
     formats,
@@ -109,6 +113,7 @@ export function stateMachineOf(definition: AnyDefinition, bounds?: Bounds): Defi
       // If the user has wrapped `query`, the wrapper must get the original query and not a function. The early check is then skipped.
       checkingAnswer: (outer, asked, check) =>
         outer.query === query ? () => check(machine.answerTo(asked)) : asked,
+      exactQueries: (outer) => (outer.query === query ? remote : undefined),
     },
     version: () => machine.version,
     // Only its run shows whether a command makes the state smaller. The client sends the commands of a refused batch one by one.

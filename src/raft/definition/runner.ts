@@ -9,7 +9,7 @@
  */
 
 import type { LogIndex, Term } from "../core/types.ts";
-import { isError } from "../errors.ts";
+import { isError, isRaftError } from "../errors.ts";
 import type { Run, Runner, RunPlace } from "../interfaces/extension.ts";
 import { recordNotifications, type Subject } from "../interfaces/waiting.ts";
 import { atLimit } from "../util/bounds.ts";
@@ -26,7 +26,7 @@ import { overlayPatch, type Patch } from "./draft/patch.ts";
 import { bufferOf, entriesOf, hasMark } from "./entries.ts";
 import { SLICE_MS } from "./held-state.ts";
 import type { Machine } from "./machine.ts";
-import { copyOf } from "./values.ts";
+import { copyOf, MAX_TEXT_BYTES } from "./values.ts";
 
 /** A run that this member has not applied yet. */
 interface Flight {
@@ -38,8 +38,7 @@ interface Flight {
   readonly indexOffset: number;
 }
 
-/** Maximum size in bytes of a result, which must fit into a response, and of a patch, which must fit into a string. */
-const MAX_RESULT_BYTES = 8 * 2 ** 20 - 16;
+/** Maximum size in bytes of a patch, which must fit into a string. */
 const MAX_PATCH_BYTES = 500_000_000;
 
 /** Number of characters from which a result causes a warning. */
@@ -203,13 +202,18 @@ export class CommandRunner implements Runner {
 
   /** Encodes the result or the exception of a command while its draft is open, because both can contain parts of the state. */
   #resultOf(name: string, run: () => unknown): string {
-    let result: string;
+    let [value, result]: [unknown?, string?] = [];
     try {
-      result = resultLine(observed(run()));
+      value = observed(run());
     } catch (thrown) {
-      const error = readable(thrown);
-      if (!isRefusal(error)) return this.#onException(name, error);
-      result = resultLine(error);
+      value = readable(thrown);
+      if (!isRefusal(value)) return this.#onException(name, value);
+    }
+    try {
+      result = resultLine(value, MAX_TEXT_BYTES);
+    } catch (error) {
+      if (!isRaftError(error, "RAFT_TOO_LARGE")) return this.#onException(name, error);
+      return errorLine(error.code, "rejected", error.message);
     }
     if (result.length <= LARGE_RESULT) return result;
     const bytes = Buffer.byteLength(result);
@@ -218,8 +222,8 @@ export class CommandRunner implements Runner {
         `the command ${name} has returned ${sizeOf(bytes)}, which enters the log. If no caller needs that, return nothing, as in (state, row) => void state.rows.set(row.id, row)`,
       );
     this.#hasWarned = true;
-    if (bytes <= MAX_RESULT_BYTES) return result;
-    const text = `the result has ${bytes} bytes, but the maximum is ${MAX_RESULT_BYTES}`;
+    if (bytes <= MAX_TEXT_BYTES) return result;
+    const text = `the result has ${bytes} bytes, but the maximum is ${MAX_TEXT_BYTES}`;
     return errorLine("RAFT_TOO_LARGE", "rejected", text);
   }
 

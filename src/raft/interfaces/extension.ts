@@ -4,6 +4,7 @@
  */
 
 import type { LogIndex, NodeId, Term } from "../core/types.ts";
+import type { ExactQuery } from "../protocol/exact-query.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { StateFiles } from "./state-files.ts";
@@ -54,6 +55,10 @@ export interface Extension<Result = unknown> {
     query: unknown,
     check: (answer: unknown) => unknown,
   ) => unknown;
+  /** Returns what turns an `ExactQuery` into a query whose answer is a text. `parse` gets the client's query. `outer` is as above. */
+  readonly exactQueries?: (outer: { readonly query: unknown }) =>
+    | { queryFor(exact: ExactQuery, parse: (query: unknown) => unknown): unknown }
+    | undefined;
   /** Returns how many writes a command contains. Default 1. Only metrics use it. It must not throw, whatever the bytes are. */
   readonly writesIn?: (payload: Uint8Array) => number;
   /**
@@ -238,7 +243,7 @@ export interface MachineHost {
   /** Returns the log index of the snapshot with which a restart would begin. */
   savedIndex(): LogIndex;
   leader(): NodeId | undefined;
-  /** Asks for a comparison of the states from this index on. Returns whether one has ended without a majority against this member. */
+  /** Asks for a comparison of the states from this index on. Returns whether one has found that this member is in the majority, or that there is none. */
   compare(index: LogIndex): boolean;
 }
 

@@ -110,6 +110,8 @@ export interface Storage {
    * Adds a chunk to a staged snapshot. Resolves when it is durable. Chunks arrive in the order 0, 1, 2 ..., each after the
    * one before is durable. Chunk 0 discards what was staged under this id. A snapshot has at least one chunk, each of at most
    * `MAX_CHUNK_BYTES`, possibly empty.
+   *
+   * If the disk is full but the storage stays usable, reject with `RAFT_NO_SPACE`. The node then drops this snapshot, and tries again later.
    */
   stageChunk(id: string, chunk: number, bytes: Uint8Array): Promise<void>;
 

@@ -28,7 +28,7 @@ import {
 } from "../codec/rules.ts";
 import type { LogIndex, Term } from "../core/types.ts";
 import { ERROR_CODES, RaftError, type LeaderHint } from "../errors.ts";
-import { oneOf, optional } from "../util/check-options.ts";
+import { oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 import { SHED } from "../util/load-shedding.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
@@ -75,6 +75,8 @@ export interface ClusterInfo {
   readonly stateMachine: string;
   /** The node that sent this information. */
   readonly sender: Sender;
+  /** See `exact-query.ts`. */
+  readonly takesExactQueries?: boolean | undefined;
 }
 
 /**
@@ -143,6 +145,7 @@ const itemRule = variants({
     addresses: arrayOf(anyText, MAX_ADDRESSES),
     stateMachine: anyText,
     sender: namedFields({ id: anyText, address: anyText, term: natural, spreadMs: natural }),
+    takesExactQueries: optional(trueOrFalse),
   },
 });
 

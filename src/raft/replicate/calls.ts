@@ -9,6 +9,7 @@ import {
   optional,
   trueOrFalse,
   readRules,
+  sizeOf,
   throwIfInvalid,
 } from "../util/check-options.ts";
 import type { Calls } from "../client/calls.ts";
@@ -20,7 +21,8 @@ import { isRaftError, rejection, type RaftError } from "../errors.ts";
 import { errorLine, MARK, resultFrom } from "../definition/commands.ts";
 import type { Machine } from "../definition/machine.ts";
 import { withBareState } from "../definition/draft/views.ts";
-import { copyOf, fromText } from "../definition/values.ts";
+import { heapLimit } from "../definition/held-state.ts";
+import { copyOf, fromText, MAX_TEXT_BYTES } from "../definition/values.ts";
 import { NodeCall } from "../node/call.ts";
 import type { RaftNode } from "../node/node.ts";
 import type { Consistency } from "../node/reads.ts";
@@ -29,13 +31,17 @@ import { orReject } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";
 import type { StateReadOptions } from "./options.ts";
-import { Watch, Watches, type Select } from "./watches.ts";
+import { Watch, Watches, type Select } from "../definition/watches.ts";
 
 /** Time in milliseconds between two attempts of a read while there is no leader. */
 const RETRY_MS = 20;
 
 /** Time in milliseconds for which a large result is kept for its caller. */
 const KEEP_MS = 60_000;
+
+/** Unfinished commands of more characters than this may fill this part of the heap. */
+const SMALL_COMMAND = 512;
+const HEAP_SHARE = 1 / 8;
 
 /** Returns the error for the calls of a member that `cause` has stopped. */
 export function stoppedBy(cause: RaftError): RaftError {
@@ -143,6 +149,9 @@ export class DefinitionCalls {
   /** The results for which their batch had no room, by their keys. The log of this member has them, too. */
   readonly #kept = new Map<string, { readonly line: string; readonly at: number }>();
   #wasReady = false;
+  /** The number of characters in the large commands that are unfinished, and its limit. */
+  #largeLength = 0;
+  #maxLargeLength: number | undefined;
   readonly #watches: Watches;
 
   constructor(member: MemberCalls, machine: Machine) {
@@ -164,6 +173,7 @@ export class DefinitionCalls {
       this.#member.assertRunning();
       if (this.#knowsVersion) {
         const command = this.#machine.parse(name, input);
+        if (command.length > SMALL_COMMAND) return this.#proposeLarge(command, options);
         return this.#member.calls.propose(command, this.#accept, options, callRules, this.#batched);
       }
       if (options !== undefined) checkOptions(options, callRules);
@@ -210,6 +220,20 @@ export class DefinitionCalls {
     // The generator's own `return` would wait for the next value, so end the scope first.
     return Object.assign(values, { return: () => (scope.end(), end()) });
   };
+
+  /** The text of an unfinished call is in the heap, so `maxPending` alone would let large ones end the process. */
+  #proposeLarge(command: string, options: CallOptions | undefined): Promise<unknown> {
+    const { length } = command;
+    const max = (this.#maxLargeLength ??= HEAP_SHARE * heapLimit());
+    if (this.#largeLength > 0 && this.#largeLength + length > max)
+      throw rejection(
+        "RAFT_OVERLOADED",
+        `the inputs of the unfinished calls have ${sizeOf(this.#largeLength)}, which is an eighth of the heap`,
+      );
+    const call = this.#member.calls.propose(command, this.#accept, options, callRules, this.#batched);
+    this.#largeLength += length;
+    return call.finally(() => (this.#largeLength -= length));
+  }
 
   get #now(): number {
     return this.#member.calls.settings.clock.now();
@@ -300,7 +324,7 @@ function batcherOf(sender: string): Batcher<string> {
 /** Copies an input that has to wait, because the caller may change it. An input that cannot be copied is returned as it is: its schema may accept it. */
 function captured(input: unknown): unknown {
   try {
-    return copyOf("input", input);
+    return copyOf("input", input, MAX_TEXT_BYTES);
   } catch {
     return input;
   }

@@ -56,7 +56,8 @@ export interface Replicated<Given> extends Omit<Replica<never, never>, "propose"
    * be sent again. Rejects like `RaftClient.propose`, and with:
    *
    * - the `Refusal` of the command, or `RAFT_APPLY_FAILED` after any other exception or for a value that cannot be stored. It then has no effect;
-   * - `RAFT_TOO_LARGE` if its result has more than 8 MiB. It then has no effect;
+   * - `RAFT_TOO_LARGE` if its input or its result has more than 8 MiB. It then has no effect;
+   * - `RAFT_OVERLOADED` if the inputs of the unfinished calls fill an eighth of the heap;
    * - `RAFT_INVALID_COMMAND` if the input cannot be stored or does not fit its schema;
    * - `RAFT_VERSION_MISMATCH` if the active version has no such command. It then has no effect.
    */
@@ -110,8 +111,8 @@ export interface Replicated<Given> extends Omit<Replica<never, never>, "propose"
  * other fields or commands than the active version, `RAFT_CHANGE_UNSAFE` if a cluster of one has an empty `storage` and a log in its
  * data folder, or like `RaftNode.start`.
  */
-export function replicate<State extends object, Commands, Schemas, Previous = never>(
-  options: CheckedDefinition<State, Commands, Previous, Schemas> & ReplicateOptions,
+export function replicate<State extends object, Commands, Schemas, Previous = never, Query = void, Answer = never>(
+  options: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer> & ReplicateOptions,
 ): Promise<Replicated<Definition<State, Commands, Previous>>>;
 /** Starts a member for a full `StateMachine` instead of a definition. Its results must be plain data, as `withClients` describes. */
 export function replicate<Result, Query, Answer, Command extends Uint8Array = Uint8Array>(
@@ -121,8 +122,8 @@ export function replicate<Result, Query, Answer, Command extends Uint8Array = Ui
   Replica<Command, Result> & { read(...asked: ReadArguments<Query, ReadOptions>): Promise<Answer> }
 >;
 // The common form comes twice. The first form decides whether `() => ["name"]` returns a tuple, and errors explain only the last one.
-export function replicate<State extends object, Commands, Schemas, Previous = never>(
-  options: CheckedDefinition<State, Commands, Previous, Schemas> & ReplicateOptions,
+export function replicate<State extends object, Commands, Schemas, Previous = never, Query = void, Answer = never>(
+  options: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer> & ReplicateOptions,
 ): Promise<Replicated<Definition<State, Commands, Previous>>>;
 export async function replicate(options: ReplicateOptions): Promise<Replica<never, unknown>> {
   // A program with a bare `RaftNode` loads neither the client nor the sessions.

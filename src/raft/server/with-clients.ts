@@ -4,6 +4,7 @@ import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { checkAnswer, encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
+import { isExactQuery } from "../protocol/exact-query.ts";
 import { packSessionResult, payloadIn, withLimits } from "../codec/sessions.ts";
 import type { SessionLimits, SessionResult } from "../codec/sessions.ts";
 import { BOUNDS, type Bounds } from "../util/bounds.ts";
@@ -74,7 +75,7 @@ export interface StateMachineWithClients<
  * **Results and answers must be plain data** of at most 8 MiB and 500 levels: `undefined`, `null`, booleans, numbers, strings, `Uint8Array`,
  * and arrays and objects of these. Other values arrive changed (a `Map` becomes an object), or the call of the client rejects
  * with `RAFT_APPLY_FAILED` or `RAFT_QUERY_FAILED`. Queries are plain data, too. The state machine or `parseQuery` should check them, because a
- * client can send any query.
+ * client can send any query. The queries, results and answers of a `jsonState` keep all values that its state can have.
  *
  * `RaftNode.propose` and `RaftNode.read` work as usual. Their results and answers can be any data.
  *
@@ -127,10 +128,11 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
   extension?: ServerExtension<Result, Query>,
 ): StateMachineWithClients<Result, Query, Answer, Command> {
   const { serverOf, canWait, bounds = BOUNDS } = extension ?? {};
-  const { clock = systemClock, parseQuery, ...sessions } = options;
+  const { clock = systemClock, parseQuery = (value): unknown => value, ...sessions } = options;
   const encode = extension === undefined ? encodeResult : encodeImmutable;
   if (extension !== undefined) Object.assign(stateMachine, { extension });
-  const { checkingAnswer, isPrepared, remark } = (stateMachine as ExtendedMachine).extension ?? {};
+  const { checkingAnswer, exactQueries, isPrepared, remark } = (stateMachine as ExtendedMachine).extension ?? {};
+  const exact = exactQueries?.(stateMachine);
   const timeline = new Timeline();
   const limits = (): SessionLimits => sessionLimitsOf(sessions, bounds);
   const server = {
@@ -138,8 +140,10 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     bounds,
     timeline,
     remark,
+    takesExactQueries: exact !== undefined,
     parseQuery(value: unknown) {
-      const query = parseQuery === undefined ? value : parseQuery(value);
+      if (exact !== undefined && isExactQuery(value)) return exact.queryFor(value, parseQuery) as Query;
+      const query = parseQuery(value);
       return (
         checkingAnswer === undefined ? query : checkingAnswer(stateMachine, query, checkAnswer)
       ) as Query;

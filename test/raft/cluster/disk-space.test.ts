@@ -1,7 +1,7 @@
 /** Tests what members do when the space on their disks runs out. */
 
 import { expect, test } from "vitest";
-import type { RaftError } from "../../../src/raft/errors.ts";
+import { RaftError } from "../../../src/raft/errors.ts";
 import type { ReclaimEffort } from "../../../src/raft/interfaces/state-machine.ts";
 import { Cluster, type ClusterOptions } from "../../support/cluster.ts";
 import { Disks, EXHAUSTED, FULL, LOW, MIB, ROOMY } from "../../support/disks.ts";
@@ -179,6 +179,41 @@ test("an idle member with a full disk takes a snapshot, but only when it fits @s
   await clock.advance(6000);
 
   expect([without, cluster.node(follower).status().snapshotIndex]).toEqual([0, index]);
+});
+
+test("members whose snapshots meet a full disk keep running, and go on when it has room @slow", async () => {
+  let isFull = false;
+  const cluster = await Cluster.start({
+    node: FEW_ENTRIES,
+    storage(storage) {
+      const stage = storage.stageChunk.bind(storage);
+      storage.stageChunk = (...chunk) =>
+        isFull ? Promise.reject(new RaftError("RAFT_NO_SPACE", "no room")) : stage(...chunk);
+      return storage;
+    },
+  });
+  const [leader, { clock }] = [await cluster.leader(), cluster];
+  const follower = cluster.followersOf(leader)[0]?.id as string;
+  const propose = async () => {
+    for (let count = 0; count < 10; count += 1) await clock.settle(leader.propose(bytes("a")));
+  };
+  await cluster.shutDown(follower);
+  await clock.advance(7000);
+  await propose();
+  const { snapshotIndex } = leader.status();
+
+  isFull = true;
+  await cluster.boot(follower);
+  await propose();
+  await clock.advance(1000);
+
+  expect(leader.status().snapshotIndex).toBe(snapshotIndex);
+  expect(cluster.log.join("\n")).toContain("a snapshot does not fit");
+  expect(cluster.log.join("\n")).toContain("the snapshot of another member does not fit");
+  isFull = false;
+  await clock.advance(11_000);
+  expect(await cluster.agreement()).toHaveLength(20);
+  expect(leader.status().snapshotIndex).toBeGreaterThan(snapshotIndex);
 });
 
 test("an idle member flushes its durable state, and reclaims more eagerly with less room @slow", async () => {

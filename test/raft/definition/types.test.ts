@@ -255,3 +255,48 @@ test("an error keeps its type if it has another code", () => {
 
   expectTypeOf(describe).returns.toEqualTypeOf<string[]>();
 });
+
+test("a definition can be spread into its next version", () => {
+  const next = defineState({
+    ...v1,
+    version: 2,
+    previous: v1,
+    commands: { ...v1.commands, set: { input: z.int(), run: (state, n) => (state.euros = n) } },
+  });
+  const third = defineState({
+    ...next,
+    version: 3,
+    previous: next,
+    initial: { euros: 0, note: "" },
+    upgrade: (old) => ({ ...old, note: `${old.euros}` }),
+  });
+
+  void (async () => {
+    const till = await replicate(third);
+    expectTypeOf(await till.propose("set", 5)).toEqualTypeOf<number>();
+  });
+  expect(third.previous).toBe(next);
+});
+
+test("a remote client knows the query of a definition, and its answer", () => {
+  const shards = defineState({
+    name: "shards",
+    initial: { owners: new Map<number, string>() },
+    commands: {},
+    query: ({ owners }, shard: number) => owners.get(shard),
+  });
+
+  void (async () => {
+    await replicate(shards);
+    await replicate({ name: "a", initial: { n: 0 }, commands: {}, query: ({ n }, by: number) => n * by });
+    const client = RaftClient.connect<typeof shards>("");
+    expectTypeOf((await client.read(1)).answer).toEqualTypeOf<string | undefined>();
+    for await (const { answer } of client.watch(1))
+      expectTypeOf(answer).toEqualTypeOf<string | undefined>();
+    // @ts-expect-error -- The query is a number.
+    await client.read("1");
+    for await (const { answer } of RaftClient.connect<typeof v1>("").watch())
+      expectTypeOf(answer).toEqualTypeOf<{ euros: number }>();
+  });
+  expect(shards.query?.({ owners: new Map([[1, "ann"]]) }, 1)).toBe("ann");
+});

@@ -131,6 +131,17 @@ describe("after the upgrade from 0.4.0", () => {
     expect((await states()).map(({ count }) => count)).toEqual([1, 1, 1]);
   });
 
+  test("a comparison from before the difference does not count", async () => {
+    const { propose, at, settle, upgrade, states } = await oldMembers(programs());
+    await propose(1, "count");
+    expect((await settle(at(1).node.verify())).outcome).toBe("equal");
+    await settle(at(1).read(({ users }) => void Object.assign(users, { ghost: { roles: [] } })));
+
+    await upgrade();
+
+    expect((await states()).map(({ users }) => users)).toEqual([{}, {}, {}]);
+  });
+
   test("the next leader completes a conversion that a crash has cut short", async () => {
     const { propose, start, at, clock, upgrade, states } = await oldMembers(programs(), 1);
     for (let count = 0; count < 20; count += 1) await propose(1, "add");

@@ -1,7 +1,7 @@
 /** Members with the state machine and the calls of `replicate`, on a manual clock. Each member can run other code. */
 
 import { Calls } from "../../../src/raft/client/calls.ts";
-import { withClients } from "../../../src/raft/client/index.ts";
+import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import type { NodeOptions, Replicated, Storage } from "../../../src/raft/index.ts";
 import type { AnyDefinition } from "../../../src/raft/definition/definition.ts";
 import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
@@ -91,6 +91,9 @@ export async function membersWith<State>(
     clock,
     network,
     lostTypes,
+    /** Returns a client in another process. */
+    connect: <Definition extends { commands: object }>() =>
+      RaftClient.connect<Definition>({ ...cluster.clientOptions("remote"), stateMachine: at(1).node.status().stateMachine }),
     at,
     settle,
     start,

@@ -12,7 +12,6 @@ import { threeMembers } from "../../store/embed/members.ts";
 import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { watch } from "../node/support/outcome.ts";
 
-const LOCAL = { consistency: "local" } as const;
 const QUIET = { logger: silentLogger, timeoutMs: LONG_TIMEOUT_MS };
 
 async function start(options: ReplicateOptions, initial = { total: 0 }) {
@@ -274,7 +273,7 @@ test("rule 65: the commands of a loop iteration share an entry, and wait for the
   expect(Math.min(...waits)).toBe(1);
 });
 
-test("a command can propose and read, and these calls run after its turn", async () => {
+test("a command can propose and read, and the read sees only committed commands", async () => {
   const later: Promise<unknown>[] = [];
   await using list = await replicate({
     ...QUIET,
@@ -292,6 +291,6 @@ test("a command can propose and read, and these calls run after its turn", async
   await Promise.all([list.propose("push", 1), list.propose("push", 2)]);
 
   const [, seen] = await Promise.all(later);
-  expect((seen as { items: number[] }).items.slice(0, 2)).toEqual([1, 2]);
+  expect(seen).toEqual({ items: [] });
   expect(await list.read()).toEqual({ items: [1, 2, 3] });
 });

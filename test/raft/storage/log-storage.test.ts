@@ -248,11 +248,24 @@ describe("a failed write of a log storage", () => {
 
   test("rule 3: a chunk that cannot be written stops the storage", async () => {
     decide(({ name, type }) =>
-      name.includes("snapshot") && type === "write" ? { type: "fails", code: "ENOSPC" } : undefined,
+      name.includes("snapshot") && type === "write" ? { type: "fails", code: "EIO" } : undefined,
     );
     const failed = { code: "RAFT_STORAGE_FAILED" };
     await expect(storage.stageChunk("s", 0, Buffer.from("x"))).rejects.toMatchObject(failed);
     await expect(storage.write(write(1, {}))).rejects.toMatchObject(failed);
+  });
+
+  test("a chunk for which the disk has no room fails alone", async () => {
+    decide(({ name, type }) =>
+      name.includes("snapshot") && type === "write" ? { type: "fails", code: "ENOSPC" } : undefined,
+    );
+
+    const staged = storage.stageChunk("s", 0, Buffer.from("x"));
+
+    await expect(staged).rejects.toMatchObject({ code: "RAFT_NO_SPACE" });
+    await storage.dropSnapshot("s");
+    await storage.write(write(1, { hardState: hard(1, "a"), entries: commands(1, 3) }));
+    expect(await storage.readEntries({ from: 1, to: 3, maxBytes: 1000 })).toEqual(commands(1, 3));
   });
 });
 

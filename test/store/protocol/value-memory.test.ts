@@ -55,10 +55,9 @@ const EXAMPLES = [
   nested((part) => ({ 9: part })),
 ];
 
-async function restored(value: unknown): Promise<unknown> {
+function restored(value: unknown): Promise<unknown> {
   const state = new HeldState({});
-  await state.restore(new HeldState({ value }).snapshot({}), () => undefined);
-  return state.value;
+  return state.read(state.snapshot([], { value }), () => undefined);
 }
 
 const WAYS: Record<string, (value: PlainValue) => unknown> = {

@@ -48,8 +48,11 @@ export class Verifier implements Part {
   #isOwn = false;
   /** Whether `#isOwn` is only a guess. A state in memory saves no metadata, so it is unknown whether its fault survived a restart. */
   #isAssumed = false;
-  /** The log index that a check must cover, and the time of the last request for it. */
-  readonly #wanted = { index: -1, askedAt: -Infinity };
+  /** The log index that a check must cover, a result that has left the question open, and the time of the last request. */
+  readonly #wanted: { index: LogIndex; open?: Verification; askedAt: number } = {
+    index: -1,
+    askedAt: -Infinity,
+  };
 
   /** `saved` is the metadata that the member has found at its start. */
   constructor(settings: PartSettings, node: Host, saved: ReadonlyMap<string, Uint8Array>) {
@@ -93,8 +96,12 @@ export class Verifier implements Part {
   /** Implements `MachineHost.compare`. */
   cover(index: LogIndex): boolean {
     this.#wanted.index = Math.max(this.#wanted.index, index);
-    const own = verdictFor(this.#settings.raft.id, this.last);
-    return (this.last?.index ?? -1) >= index && own?.result !== "differs";
+    const { last } = this;
+    if (last === undefined || last.index < index) return false;
+    const { result } = verdictFor(this.#settings.raft.id, last) ?? {};
+    if (result === "equal" || last.members.every((each) => each.result === "undecided")) return true;
+    if (result !== "differs") this.#wanted.open = last;
+    return false;
   }
 
   /** Captures the state if a check waits for its log index. */
@@ -114,7 +121,8 @@ export class Verifier implements Part {
     const { raft } = this.#settings;
     const [wanted, { leader, currentTerm, now }] = [this.#wanted, this.#node.state];
     const isDue = now >= wanted.askedAt + raft.electionTimeoutMs;
-    if (wanted.index > (this.last?.index ?? -1) && leader !== undefined && isDue) {
+    const isOpen = wanted.index > (this.last?.index ?? -1) || (wanted.open ?? null) === this.last;
+    if (isOpen && leader !== undefined && isDue) {
       wanted.askedAt = now;
       this.#askForCheck(leader, currentTerm);
     }

@@ -21,6 +21,8 @@ import { Watermark } from "./watermark.ts";
 export class EarlierFormats {
   /** Whether the log has commands, and not patches. */
   isActive = false;
+  /** The index of the last entry in an earlier format. */
+  appliedIndex = 0;
   readonly replay: CommandReplay;
   readonly #machine: Machine;
   readonly #state: OldState;
@@ -117,6 +119,7 @@ export class EarlierFormats {
       else {
         await this.#state.idle();
         results.push(await this.#applyEntry(entry));
+        this.appliedIndex = entry.index;
         machine.onChanged();
       }
     }

@@ -49,8 +49,6 @@ export class MixedCluster implements Supervised, Announcer, Runner {
   #host: MachineHost | undefined;
   /** Set while this leader prepares the conversion. */
   #conversion: Conversion | undefined;
-  /** The index that a comparison must cover before the conversion. */
-  #comparedAt: LogIndex | undefined;
 
   constructor(formats: EarlierFormats, coordinator: Coordinator, runner: Runner) {
     this.#formats = formats;
@@ -151,11 +149,9 @@ export class MixedCluster implements Supervised, Announcer, Runner {
     });
     if (this.#hasFailure) return this.#confirm(all, members);
     const lead = encoded({ type: "lead", id: this.#host?.id ?? "" });
+    if (older.length > 0) this.#conversion = undefined;
     if (this.#conversion?.term === term) return this.#convert(this.#conversion);
-    // A leader whose state differs from that of the majority must not impose it. The comparison makes it hand over.
-    this.#comparedAt = older.length > 0 ? undefined : (this.#comparedAt ?? changedAt);
-    if (this.#comparedAt === undefined || this.#host?.compare(this.#comparedAt) !== true)
-      return leader.term === term ? undefined : lead;
+    if (older.length > 0) return leader.term === term ? undefined : lead;
     this.#conversion = { term };
     // The next decision comes when this entry is applied, and with it all commands in flight.
     return lead;
@@ -194,6 +190,9 @@ export class MixedCluster implements Supervised, Announcer, Runner {
 
   #convert(conversion: Conversion): Uint8Array | undefined {
     const { saved } = conversion;
+    // A leader whose state differs from that of the majority must not impose it. The comparison makes it hand over.
+    if (saved === undefined && this.#host?.compare(this.#formats.appliedIndex) !== true)
+      return undefined;
     if (Array.isArray(saved) && saved.length > 0) return Buffer.from(CONVERSION);
     // A hand-over that then failed has dropped the rest of the entries.
     if (Array.isArray(saved)) return void (this.#conversion = undefined);

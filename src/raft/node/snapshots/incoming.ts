@@ -242,19 +242,20 @@ export class SnapshotReceiver {
 
   async #write(message: SnapshotChunk, incoming: Arriving): Promise<void> {
     const { snapshot, chunk, data, done, from, to, term } = message;
-    const { bounds, logger, storage } = this.#settings;
+    const { bounds, logger } = this.#settings;
     const { pieces, files } = incoming;
-    let refusal: FileRefusal | undefined;
+    let [refusal, fits]: [FileRefusal | undefined, boolean] = [undefined, true];
     if (files === undefined) pieces.push(data);
     try {
       if (files !== undefined) refusal = await files.write(data, done);
       else if (done || this.receivedBytes >= (incoming.staged + 1) * bounds.chunkBytes)
-        await storage.stageChunk(snapshot.id, incoming.staged++, Buffer.concat(pieces.splice(0)));
+        fits = await this.#node.parts.space.receive(snapshot.id, incoming.staged++, Buffer.concat(pieces.splice(0)));
     } finally {
       this.#isWriting = false;
     }
     // The node has stopped.
     if (files !== undefined && incoming !== this.#incoming) return;
+    if (!fits) return incoming === this.#incoming ? this.#discard() : undefined;
     if (refusal !== undefined) {
       logger.warn(`cannot use the files of ${nameOf(from)}: ${refusal.reason}`);
       this.#discard();

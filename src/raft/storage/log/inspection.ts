@@ -84,7 +84,7 @@ export class LogInspection {
     const names = await folder.list();
     // The member would create a new log.
     if (this.#reader.header === undefined && !names.includes(GUARD)) return undefined;
-    const snapshots = new Snapshots({ folder, storageId, later: async () => {} });
+    const snapshots = new Snapshots({ folder, storageId, later: () => Promise.resolve(undefined as never) });
     try {
       const log = await recoverLog(folder, names, {
         clusterName,
@@ -115,7 +115,7 @@ export class LogInspection {
     const snapshots = new Snapshots({
       folder,
       storageId: this.header.storageId,
-      later: async () => {},
+      later: () => Promise.resolve(undefined as never),
     });
     try {
       await snapshots.open(snapshot, await folder.list());

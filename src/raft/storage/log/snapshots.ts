@@ -4,6 +4,7 @@
  */
 
 import type { SnapshotMeta } from "../../core/types.ts";
+import { codeOf, rejection } from "../../errors.ts";
 import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
 import { assertContract, verify } from "../checks.ts";
 import { BLOCK_HEADER_BYTES, bodyIn, encodeBlock } from "../../codec/blocks.ts";
@@ -28,7 +29,7 @@ export interface SnapshotSettings {
   readonly folder: LogFolder;
   readonly storageId: string;
   /** Runs a file operation after all earlier operations have ended. */
-  readonly later: (change: () => Promise<void>) => Promise<void>;
+  readonly later: <Value>(change: () => Promise<Value>) => Promise<Value>;
 }
 
 export class Snapshots {
@@ -70,7 +71,7 @@ export class Snapshots {
     this.#stored.set(meta.id, { number, chunks, file });
   }
 
-  /** Adds a chunk to a snapshot. Resolves when it is durable. Chunk 0 begins the snapshot anew. */
+  /** Adds a chunk to a snapshot. Resolves when it is durable. Chunk 0 begins the snapshot anew. Rejects with `RAFT_NO_SPACE`. */
   async stage(id: string, chunk: number, bytes: Uint8Array): Promise<void> {
     const { folder, later } = this.#settings;
     assertContract(id !== this.#current, `cannot stage snapshot "${id}": it is the current one`);
@@ -87,14 +88,16 @@ export class Snapshots {
     );
     const name = snapshotName(snapshot.number);
     const encoded = encodeBlock(bytes, this.#placeOf(snapshot.number, chunk));
-    await later(async () => {
+    // Nothing depends on this file yet, so a lack of room must not fail the later operations.
+    const fits = await later(async () => {
       if (chunk === 0) {
-        await folder.create(name, 0);
+        if (!(await hasRoomFor(folder.create(name, 0)))) return false;
         await folder.sync();
         snapshot.file = await folder.openFile(name);
       }
-      await snapshot.file?.write(encoded, chunk * SLOT_BYTES);
+      return await hasRoomFor(snapshot.file?.write(encoded, chunk * SLOT_BYTES));
     });
+    if (!fits) throw rejection("RAFT_NO_SPACE", "the disk has no room for a snapshot");
     snapshot.chunks = chunk + 1;
   }
 
@@ -157,6 +160,16 @@ export class Snapshots {
 
   #placeOf(snapshot: number, chunk: number): string {
     return `${this.#settings.storageId} ${snapshot} ${chunk}`;
+  }
+}
+
+async function hasRoomFor(write: Promise<unknown> | undefined): Promise<boolean> {
+  try {
+    await write;
+    return true;
+  } catch (error) {
+    if (codeOf(error) === "ENOSPC" || codeOf(error) === "EDQUOT") return false;
+    throw error;
   }
 }
 

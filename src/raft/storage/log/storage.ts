@@ -2,7 +2,7 @@
 
 import type { BootstrapRecord } from "../../core/bootstrap.ts";
 import type { Entry, Write } from "../../core/types.ts";
-import { RaftError, storageFailure } from "../../errors.ts";
+import { isRaftError, RaftError, storageFailure } from "../../errors.ts";
 import {
   MAX_CHUNK_BYTES,
   type DiskUsage,
@@ -98,7 +98,7 @@ export class LogStorage implements Storage {
     const { snapshots, writer } = this.#usable();
     this.#meter?.onWritten(bytes.length);
     await snapshots.stage(id, chunk, bytes).catch((error: unknown) => {
-      throw writer.fail(error);
+      throw isRaftError(error, "RAFT_NO_SPACE") ? error : writer.fail(error);
     });
   }
 
@@ -151,7 +151,7 @@ export class LogStorage implements Storage {
     const segmentBytes = (): number => (this.#meter ?? this.#settings).segmentBytes;
     const settings = { segmentBytes, log: { clusterName, name, storageId, stateMachine } };
     const segments = new Segments(folder, settings, log.segments);
-    const later = (change: () => Promise<void>): Promise<void> => segments.later(change);
+    const later = segments.later.bind(segments);
     const snapshots = new Snapshots({ folder, storageId, later });
     const context = { member: name, state, segments, guard };
     const writer = new Writer(context, number);

@@ -3,8 +3,8 @@
  * more than the selectors. The loop waits for a change, runs the selectors in slices, and wakes only the watches whose value differs.
  */
 
-import type { Machine } from "../definition/machine.ts";
-import { toText } from "../definition/values.ts";
+import type { Machine } from "./machine.ts";
+import { toText } from "./values.ts";
 import { codeOf } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { Scope } from "../util/scope.ts";
@@ -57,17 +57,26 @@ export class Watches {
   /** Resolves when `watch.text` has changed. Rejects like a read, also when `scope` ends. */
   async nextOf(watch: Watch, scope: Scope): Promise<void> {
     for (const { text } = watch; watch.text === text;) {
-      const woken = new Promise<Select | undefined>((wake) => this.#waiting.set(watch, wake));
-      if (this.#loop === undefined) void this.#run((this.#loop = new Scope(this.#clock)));
-      // The state has changed while the consumer of this watch was busy.
-      else if (watch.revision !== this.#machine.revision) this.#machine.wakeReads();
+      const woken = new Promise<Select | undefined>((wake) => this.add(watch, wake));
       try {
         const failing = await scope.race(woken);
         if (failing !== undefined) await this.#poll(failing, scope.signal);
       } finally {
-        if (this.#waiting.delete(watch) && this.#waiting.size === 0) this.#end();
+        this.remove(watch);
       }
     }
+  }
+
+  /** Calls `wake` once, when a look at the state finds another `watch.text`. */
+  add(watch: Watch, wake: Wake): void {
+    this.#waiting.set(watch, wake);
+    if (this.#loop === undefined) void this.#run((this.#loop = new Scope(this.#clock)));
+    // The state has changed while the consumer of this watch was busy.
+    else if (watch.revision !== this.#machine.revision) this.#machine.wakeReads();
+  }
+
+  remove(watch: Watch): void {
+    if (this.#waiting.delete(watch) && this.#waiting.size === 0) this.#end();
   }
 
   async #run(loop: Scope): Promise<void> {

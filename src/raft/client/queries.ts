@@ -1,0 +1,97 @@
+/** The reads and watches of a `RaftClient`. Each attempt has the form that its member takes; see `exact-query.ts`. */
+
+import type { LogIndex } from "../core/types.ts";
+import { fromText, toText } from "../definition/values.ts";
+import { codeOf, rejection } from "../errors.ts";
+import type { Answered } from "../interfaces/results.ts";
+import { decode, malformed } from "../codec/msgpack.ts";
+import { decodeResult } from "../protocol/encoded-result.ts";
+import { digestOf, exactQuery } from "../protocol/exact-query.ts";
+import { encodeQuery } from "../protocol/requests.ts";
+import { Scope } from "../util/scope.ts";
+import type { Calls } from "./calls.ts";
+import { TwoForms } from "./operation.ts";
+import type { ReadOptions } from "./options.ts";
+
+/** Time in milliseconds after which a watch asks again if its member is overloaded. */
+const RETRY_MS = 100;
+
+export function read(calls: Calls, query: unknown, options?: ReadOptions): Promise<Answered<unknown>> {
+  const plain = encodeQuery(query);
+  const forms = new TwoForms(plain, exactQuery(textOf(query, plain)));
+  const accept = (index: LogIndex, value: unknown) =>
+    accepted(value, (answer) => ({ index, answer: forms.isExact ? parsed(answer) : answer }));
+  return calls.read(forms, accept, options);
+}
+
+export function watch(
+  calls: Calls,
+  query: unknown,
+  signal: AbortSignal | undefined,
+): AsyncIterableIterator<Answered<unknown>> {
+  const plain = encodeQuery(query);
+  const scope = new Scope(calls.settings.clock);
+  const answers = answersTo(calls, plain, textOf(query, plain), scope, signal);
+  const end = answers.return.bind(answers);
+  // The generator's own `return` would wait for the next answer, so end the scope first.
+  return Object.assign(answers, { return: () => (scope.end(), end()) });
+}
+
+async function* answersTo(
+  calls: Calls,
+  plain: Uint8Array,
+  text: string,
+  scope: Scope,
+  given: AbortSignal | undefined,
+): AsyncGenerator<Answered<unknown>, void> {
+  const { signal } = scope.endWith(given).endWith(calls.closing);
+  try {
+    for (let seen: string | undefined; ; ) {
+      const forms = new TwoForms(plain, exactQuery(text, seen));
+      const accept = (index: LogIndex, value: unknown) =>
+        forms.isExact
+          ? accepted(value, (answer) => ({ index, answer: parsed(answer), text: answer as string }))
+          : Promise.reject(rejection("RAFT_UNSUPPORTED", NO_WATCH));
+      const found = await (seen === undefined
+        ? calls.read(forms, accept, { signal })
+        : calls.poll(forms, accept, { signal, consistency: "local" }).catch(unlessOverloaded));
+      if (found === undefined) await scope.sleep(RETRY_MS);
+      else {
+        seen = digestOf(found.text);
+        yield { index: found.index, answer: found.answer };
+      }
+    }
+  } catch (error) {
+    if (!scope.hasEnded) throw error;
+  } finally {
+    scope.dispose();
+  }
+}
+
+const NO_WATCH =
+  "a watch needs members of replicate or jsonState with quorate 0.5.0 or newer, and without a wrapper around their query";
+
+function unlessOverloaded(error: unknown): undefined {
+  if (codeOf(error) !== "RAFT_OVERLOADED") throw error;
+}
+
+/** A query that only MessagePack takes, such as an instance of a class, arrives as it would there. */
+function textOf(query: unknown, plain: Uint8Array): string {
+  try {
+    return toText("query", query);
+  } catch {
+    return toText("query", decode(plain));
+  }
+}
+
+function accepted<Value>(value: unknown, use: (answer: unknown) => Value): Value | Promise<Value> {
+  const decoded = decodeResult(value);
+  if ("value" in decoded) return use(decoded.value);
+  const text = `the answer to the query cannot be sent: ${decoded.problem}`;
+  return Promise.reject(rejection("RAFT_QUERY_FAILED", text));
+}
+
+function parsed(answer: unknown): unknown {
+  if (typeof answer !== "string") throw malformed("answer of a definition");
+  return fromText(answer, "trusted");
+}
