@@ -60,11 +60,11 @@ test.each([
   ["refuses an accepted one", { add: () => new Refusal("NO") }, "which has succeeded"],
 ])("a new release that %s stops the start", async (_, commands, cause) => {
   const { first, second } = archives(Refusal);
-  const all: object = { ...first.commands, ...commands };
+  const all = { ...first.commands, ...(commands as object) };
   const wrong = { ...second, commands: all, previous: { ...first, commands: all } };
   const data = await copyOf("0.4.0", "folder-killed");
 
-  await expect(replicate({ ...(wrong as typeof second), data, ...QUIET })).rejects.toThrow(cause);
+  await expect(replicate({ ...wrong, data, ...QUIET })).rejects.toThrow(cause);
 });
 
 test("a member in another storage stops at a typo, and has all its data with the former commands", async () => {

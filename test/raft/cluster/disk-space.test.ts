@@ -212,7 +212,8 @@ test("members whose snapshots meet a full disk keep running, and go on when it h
   expect(cluster.log.join("\n")).toContain("the snapshot of another member does not fit");
   isFull = false;
   await clock.advance(11_000);
-  expect(await cluster.agreement()).toHaveLength(20);
+  await propose();
+  expect(await cluster.agreement()).toHaveLength(30);
   expect(leader.status().snapshotIndex).toBeGreaterThan(snapshotIndex);
 });
 

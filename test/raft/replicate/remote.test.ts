@@ -73,6 +73,7 @@ describe("a remote watch", () => {
     expect((await second).value).toMatchObject({ answer: new Set([1]) });
     await put("a", 2);
     await put("a", 3);
+    await clock.advance(100);
     expect(await next(watch)).toBe(3);
   });
 
@@ -153,7 +154,7 @@ describe("a remote watch", () => {
   test("is refused by the members of a class", async () => {
     const cluster = Cluster.prepare({ size: 1 });
     await cluster.boot("n1", undefined, withClients(new Journal(), { clock: cluster.clock }));
-    const client = RaftClient.connect({ ...cluster.clientOptions(), stateMachine: new Journal().name });
+    const client = RaftClient.connect(cluster.clientOptions());
 
     const first = cluster.clock.settle(client.watch(undefined).next());
 
