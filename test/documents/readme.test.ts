@@ -67,7 +67,7 @@ const programsIn = (text: string): readonly string[] =>
 
 /** Returns the first program in the guides of the store and its jobs that contains `text`. */
 function storeProgram(text: string): string {
-  const store = guideText("keys", "tables", "locks");
+  const store = guideText("keys", "modules", "locks");
   const program = programsIn(store + jobs).find((each) => each.includes(text));
   if (program === undefined) throw new Error(`no documented program contains ${text}`);
   return program;
@@ -366,8 +366,8 @@ test("the documented workflow ships and books each paid order once, and cancels 
 });
 
 test("the documented ranges of an index return the rows that their comments name @slow", async () => {
-  const guide = guideText("indexes");
-  const [module, calls = ""] = programsIn(guide);
+  const guide = guideText("modules");
+  const [module, calls = ""] = programsIn(guide).filter((program) => program.includes("byCity"));
   const program = `${module}
     import { testCluster } from "quorate/testing";
     const db = await testCluster({ modules: [people] });
@@ -376,7 +376,7 @@ test("the documented ranges of an index return the rows that their comments name
     await db.close();`;
 
   expect(await simulationOf(program, 1)).toBe(
-    guide.match(/(?<=^await users.*\/\/ ).*\n/gm)?.join(""),
+    guide.match(/(?<=^await users\.byCity.*\/\/ ).*\n/gm)?.join(""),
   );
 });
 
