@@ -32,7 +32,7 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const machines = guideText("state-machine", "raft-clients", "test-state-machine", "state-on-disk");
-const jobs = guideText("jobs", "repeated-jobs", "failed-jobs", "topics", "cron");
+const jobs = guideText("jobs", "cron");
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
