@@ -1,4 +1,4 @@
-/** Runs the programs in examples/recipes, and those that were written for docs/guides/patterns.md. */
+/** Runs the programs in examples/recipes, and those that were written for docs/guides/choose.md. */
 // @module-tag slow
 
 import { execFile } from "node:child_process";
