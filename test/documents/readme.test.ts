@@ -33,6 +33,9 @@ const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const machines = guideText("state-machine", "raft-clients", "test-state-machine", "state-on-disk");
 const jobs = guideText("jobs", "cron");
+const ownParts = guideText("storage-and-transport").split(/^## /m);
+const ownStorage = ownParts.find((section) => section.startsWith("Keep the log")) ?? "";
+const ownTransport = ownParts.find((section) => section.startsWith("Connect the members")) ?? "";
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
@@ -181,7 +184,7 @@ test("the example of the core lets a server that was cut off catch up from a sna
 });
 
 test("the guide's Unix sockets work again after a kill @slow", async () => {
-  const [, program = ""] = /```ts\n([^]*?)```/.exec(textOf("docs/guides/own-transport.md")) ?? [];
+  const [, program = ""] = /```ts\n([^]*?)```/.exec(ownTransport) ?? [];
   const [folder, script] = [workingFolder(), "dist/unix-sockets.ts"];
   onTestFinished(() => rmSync(join(root, script)));
   writeFileSync(
@@ -207,23 +210,25 @@ test("the example runs a cluster through WebSockets @slow", async () => {
 });
 
 test.each([
-  ["own-storage", "5\n"],
-  ["own-transport", "5\n"],
-  ["core", "a applies 42\nb applies 42\nc applies 42\na restarts with 3 entries\n"],
-])("the program of the guide %s prints its result @slow", async (name, output) => {
-  const [, code = ""] =
-    /```ts\n([^]*?)```/.exec(readFileSync(join(root, `docs/guides/${name}.md`), "utf8")) ?? [];
+  ["storage", ownStorage, "5\n"],
+  ["transport", ownTransport, "5\n"],
+  [
+    "core",
+    guideText("core"),
+    "a applies 42\nb applies 42\nc applies 42\na restarts with 3 entries\n",
+  ],
+])("the documented program for the %s prints its result @slow", async (_, guide, output) => {
+  const [, code = ""] = /```ts\n([^]*?)```/.exec(guide) ?? [];
 
   expect(await outputInFolder(code)).toBe(output);
 });
 
 test.each([
-  ["own-storage", "export default myStorage;"],
-  ["own-transport", ""],
+  ["storage", ownStorage, "export default myStorage;"],
+  ["transport", ownTransport, ""],
 ])(
-  "the code of the guide %s passes the suite as the guide says @nightly",
-  async (name, exported) => {
-    const guide = readFileSync(join(root, `docs/guides/${name}.md`), "utf8");
+  "the documented %s passes the suite as the guide says @nightly",
+  async (_, guide, exported) => {
     const [program = "", suite = ""] = Array.from(
       guide.matchAll(/```ts\n([^]*?)```/g),
       ([, code]) => code,

@@ -124,7 +124,8 @@ test.each([
 });
 
 test("several groups share a port and a database, and continue after a restart", async () => {
-  const [program, folder] = [programOf("several-groups"), await projectFolder()];
+  const program = programOf("storage-and-transport", /^Run several/);
+  const folder = await projectFolder();
 
   const first = await outputIn(folder, program);
 

@@ -58,7 +58,7 @@ export async function refusalToLeave(
   // Read without the lock, because a member of another state machine may be running in this folder.
   const stored = await storedIn(data, { locks: false });
   if (stored && (stored.isBlank || stored.stateMachine !== stateMachine)) return undefined;
-  const text = `the storage is empty, but ${data} has a log. To keep its data, follow "Move to another storage" in the guide own-storage. To start empty, move that folder away`;
+  const text = `the storage is empty, but ${data} has a log. To keep its data, follow "Move to another storage" in the guide storage-and-transport. To start empty, move that folder away`;
   return rejection("RAFT_CHANGE_UNSAFE", text);
 }
 

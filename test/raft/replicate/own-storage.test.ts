@@ -148,7 +148,7 @@ test.each(["write", "close"])(
 
 test("a cluster of one moves to another storage and back, as the guide says", async () => {
   const { node, run } = await project();
-  const guide = readFileSync("docs/guides/own-storage.md", "utf8");
+  const guide = readFileSync("docs/guides/storage-and-transport.md", "utf8");
   const blocks = Array.from(guide.matchAll(/```ts\n([^]*?)```/g), ([, code]) => code ?? "");
   const [own = "", , move, save] = blocks;
   const [myStorage = ""] = own.split(/^const counter/m);

@@ -229,7 +229,7 @@ test("the suite reaches the sizes that the guide states @slow", async () => {
     .find(({ name }) => name.includes("largest"))
     ?.run();
 
-  const guide = await readFile("docs/guides/own-storage.md", "utf8");
+  const guide = await readFile("docs/guides/storage-and-transport.md", "utf8");
   const changes = (most.changes - 1).toLocaleString("en");
   for (const size of [changes, inMiB(most.bytes), inMiB(most.value), most.keys])
     expect(guide).toContain(`| ${size}`);
