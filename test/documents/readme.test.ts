@@ -743,7 +743,7 @@ test("the table of errors lists all error codes", () => {
 });
 
 test("the functions and tests in the Figure 2 table exist", () => {
-  const map = textOf("docs/contributing/paper.md");
+  const map = textOf("docs/contributing/development.md");
   const rows = map
     .slice(map.indexOf("| Figure 2 |"), map.indexOf("Beyond Figure 2:"))
     .split("\n")
