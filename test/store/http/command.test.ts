@@ -2,7 +2,6 @@
 // @module-tag slow
 
 import { execFile, spawnSync } from "node:child_process";
-import { readFileSync } from "node:fs";
 import { writeFile } from "node:fs/promises";
 import { request } from "node:https";
 import { join } from "node:path";
@@ -30,7 +29,7 @@ import { Caller, LONG_TIMEOUT, seats, statusOn } from "./support.ts";
 import { guideText } from "../../support/guides.ts";
 
 const pathOf = (path: string): string => fileURLToPath(new URL(path, import.meta.url));
-const guide = guideText("http", "http-errors", "http-locks", "http-workers");
+const guide = guideText("http");
 const hasTools = ["curl", "jq", "bash"].every(
   (tool) => spawnSync(tool, ["--version"]).status === 0,
 );
@@ -83,9 +82,8 @@ test("all curl lines of the guide print what the guide shows", async ({ skip }) 
   expect(masked(stdout)).toBe(masked(shown.join("")));
 });
 
-test("the reference lists each call, and says whether it is safe to repeat like the table of routes (http rule 5)", () => {
-  const reference = readFileSync(pathOf("../../../docs/reference/http.md"), "utf8");
-  const rows = [...reference.matchAll(/^\| `([a-z/-]+)` \|.* \| (yes|no) \|$/gm)];
+test("the guide lists each call, and says whether it is safe to repeat like the table of routes (http rule 5)", () => {
+  const rows = [...guide.matchAll(/^\| `([a-z/-]+)` \|.* \| (yes|no) \|$/gm)];
 
   expect(rows.map(([, name, isSafe]) => [name, isSafe])).toEqual(
     Object.entries(ROUTES).map(([name, { repeat }]) => [name, repeat === "unsafe" ? "no" : "yes"]),

@@ -8,7 +8,7 @@ const textOf = (path: string): string =>
 const programOf = (name: string): string => textOf(`examples/python/${name}.py`);
 
 test("the guide quotes the Python lock in full", () => {
-  const blocks = [...textOf("docs/guides/http-locks.md").matchAll(/^```python\n([^]*?)^```/gm)];
+  const blocks = [...textOf("docs/guides/http.md").matchAll(/^```python\n([^]*?)^```/gm)];
 
   expect(blocks.map(([, text]) => text)).toEqual([programOf("lock")]);
 });

@@ -88,7 +88,7 @@ export interface Nginx {
 /** Starts nginx with the configuration of the guide, in front of these ports. */
 export async function startNginx(folder: string, ports: readonly number[]): Promise<Nginx> {
   mustHave("nginx", "-v");
-  const guide = readFileSync(join(ROOT, "docs/guides/http-access.md"), "utf8");
+  const guide = readFileSync(join(ROOT, "docs/guides/http.md"), "utf8");
   const [, documented = ""] = /```nginx\n([^]*?)```/.exec(guide) ?? [];
   const port = await freeBasePort(1);
   const site = documented
