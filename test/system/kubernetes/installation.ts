@@ -79,8 +79,8 @@ export async function shell(script: string, cwd = ROOT, ...args: string[]): Prom
 
 /** Returns the commands of the first paragraph of shell code in the guide that contains `text`. */
 export function guide(text: string): readonly string[] {
-  const guides = textOf("docs/guides/kubernetes.md") + textOf("docs/guides/kubernetes-restore.md");
-  const paragraph = [...guides.matchAll(/^```sh\n([^]*?)\n```/gm)]
+  const page = textOf("docs/guides/kubernetes.md");
+  const paragraph = [...page.matchAll(/^```sh\n([^]*?)\n```/gm)]
     .flatMap(([, block = ""]) => block.split("\n\n"))
     .find((each) => each.includes(text));
   assert(paragraph !== undefined, `the guide has no commands with "${text}"`);
