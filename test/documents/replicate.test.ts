@@ -132,11 +132,13 @@ test("several groups share a port and a database, and continue after a restart",
 });
 
 test("the loop of the guide gives the leadership to the preferred member", async () => {
-  const program = programOf("preferred-leader").replace("setInterval(1000", "setInterval(50");
+  const program = programOf("members", /^Prefer/).replace("setInterval(1000", "setInterval(50");
 
   expect(await outputIn(await projectFolder(), program)).toBe("n3 leads\n");
 });
 
 test("a learner joins a fixed list, and reads its own state", async () => {
-  expect(await outputIn(await projectFolder(), programOf("learners"))).toBe("office\n5\n");
+  const program = programOf("members", /^Add a learner/);
+
+  expect(await outputIn(await projectFolder(), program)).toBe("office\n5\n");
 });
