@@ -21,9 +21,8 @@ const MINUTE = 60_000;
 
 const root = fileURLToPath(new URL("../../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
-const operations = textOf("docs/guides/operations.md");
-const kubernetes =
-  textOf("docs/guides/kubernetes.md") + textOf("docs/guides/kubernetes-restore.md");
+const deploy = textOf("docs/guides/deploy.md");
+const kubernetes = textOf("docs/guides/kubernetes.md");
 
 /** Returns the commands in the first block of shell code that contains `text`, one per line and without comments. */
 function commandsIn(page: string, text: string): readonly string[] {
@@ -41,7 +40,7 @@ async function outputOf(...args: readonly string[]): Promise<string> {
 }
 
 describe("the documented commands for hosts", () => {
-  const [start = ""] = commandsIn(operations, "quorate node");
+  const [start = ""] = commandsIn(deploy, "quorate node");
 
   test("the systemd unit and the container start a member with the documented command", () => {
     const unit = textOf("deploy/quorate.service").replaceAll(/\\\n\s*/g, "");
@@ -93,7 +92,7 @@ describe("the documented commands for hosts", () => {
       /** The tasks in the table of the guide that have not been tested yet, with their commands. */
       const tasks = new Map(
         [
-          ...(textOf("docs/guides/members.md") + textOf("docs/guides/restore.md")).matchAll(
+          ...(textOf("docs/guides/members.md") + textOf("docs/guides/backups.md")).matchAll(
             /^\| \*\*(.*?)\*\*.*?\| `(quorate .*?)`/gm,
           ),
         ].map(([, ...row]) => row as [string, string]),
@@ -104,7 +103,7 @@ describe("the documented commands for hosts", () => {
         return command;
       };
       const execute = (command: string): Promise<string> => outputOf(...local(command));
-      const [endpoints = "", secretFile = "", list = ""] = commandsIn(operations, "export");
+      const [endpoints = "", secretFile = "", list = ""] = commandsIn(deploy, "QUORATE_ENDPOINTS");
       writeFileSync(join(folder, "quorate.secret"), await outputOf("secret"));
       for (const line of [endpoints, secretFile]) {
         const [name = "", value] = local(line).join().split("=");
@@ -325,7 +324,7 @@ describe("the documented commands for Kubernetes", () => {
     mkdirSync(join(folder, "credentials"));
     const shared = commandsIn(kubernetes, "tls.key");
     const script = [
-      ...commandsIn(textOf("docs/guides/certificates.md"), "for pair in"),
+      ...commandsIn(textOf("docs/guides/security.md"), "for pair in"),
       ...shared.filter((line) => !/^(kubectl|sed) /.test(line)),
     ];
     await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "credentials") });
