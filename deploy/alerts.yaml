@@ -17,7 +17,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "No member reports metrics."
-          guide: docs/guides/operations.md#monitoring
+          guide: docs/guides/monitoring.md#health-checks-and-metrics
       - alert: QuorateMemberDown
         expr: sum by (job, namespace) (quorate_voter) < max by (job, namespace) (quorate_voters)
         for: 5m
@@ -38,7 +38,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} is more than two minutes behind."
-          guide: docs/guides/slow-members.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateFrequentElections
         expr: max by (job, namespace) (delta(quorate_term[15m])) > 7
         for: 5m
@@ -52,21 +52,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The disk of {{ $labels.member }} often needs more than 250 ms for a write."
-          guide: docs/guides/slow-members.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateDiskFillsUp
         expr: (quorate_disk_available_bytes > 0) < quorate_disk_used_bytes / 4
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "The data of {{ $labels.member }} can grow by less than a quarter."
-          guide: docs/guides/full-disk.md
+          guide: docs/guides/troubleshooting.md
       - alert: QuorateDiskFull
         expr: quorate_disk_available_bytes == 0
         for: 1m
         labels: { severity: critical }
         annotations:
           summary: "The cluster refuses new data, because the disk of {{ $labels.member }} is full."
-          guide: docs/guides/full-disk.md
+          guide: docs/guides/troubleshooting.md
       - alert: QuorateHeapFillsUp
         expr: quorate_memory_bytes{type="heap"} > ignoring (type) 0.8 * quorate_memory_bytes{type="heap-limit"}
         for: 10m
@@ -87,7 +87,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "The members do not all have the same data."
-          guide: docs/guides/different-states.md
+          guide: docs/guides/troubleshooting.md
       - alert: QuorateNeedsOperator
         expr: quorate_needs_operator == 1
         for: 5m
@@ -101,7 +101,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The members have not compared their data for two days."
-          guide: docs/guides/different-states.md
+          guide: docs/guides/troubleshooting.md
       - alert: QuorateNoBackup
         expr: time() - max by (job, namespace) (quorate_backup_timestamp_seconds) > 26 * 3600
         for: 1h
@@ -115,14 +115,14 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "The certificate of {{ $labels.member }} expires within a week."
-          guide: docs/guides/certificates.md#renew-certificates
+          guide: docs/guides/security.md#renew-certificates
       - alert: QuorateRefusedCallers
         expr: rate(quorate_refused_connections_total[5m]) > 0.1
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.member }} keeps refusing connections. Its log says whose, and why."
-          guide: docs/reference/security.md#the-log
+          guide: docs/guides/security.md#the-log
       - alert: QuorateRequestsFail
         expr: sum by (job, namespace) (rate(quorate_request_errors_total{code!="RAFT_NOT_LEADER"}[5m])) > 0.05 * sum by (job, namespace) (rate(quorate_requests_total[5m]))
         for: 10m
@@ -136,7 +136,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Writes take more than half a second on average."
-          guide: docs/guides/slow-members.md#when-a-member-responds-but-makes-no-progress
+          guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateReleaseHeld
         expr: quorate_release_instances{state="held"} > 0
         for: 5m
@@ -178,21 +178,21 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "Jobs of the queue {{ $labels.queue }} have failed for good."
-          guide: docs/guides/failed-jobs.md
+          guide: docs/guides/jobs.md
       - alert: QuorateParkedJobs
         expr: max by (job, namespace, queue) (quorate_jobs{state="parked"}) > 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Jobs of the queue {{ $labels.queue }} wait for other code."
-          guide: docs/guides/parked-jobs.md
+          guide: docs/guides/jobs.md
       - alert: QuorateNoWorker
         expr: max by (job, namespace, queue) (quorate_jobs{state="waiting"}) > 0 and max by (job, namespace, queue) (quorate_workers) == 0
         for: 15m
         labels: { severity: warning }
         annotations:
           summary: "Jobs wait in the queue {{ $labels.queue }}, which has no worker."
-          guide: docs/guides/job-results.md#look-at-jobs
+          guide: docs/guides/jobs.md#look-at-jobs
       - alert: QuorateTwoPhaseUnfinished
         expr: time() - quorate_two_phase_oldest_timestamp_seconds > 60
         for: 5m

@@ -1,5 +1,5 @@
 # Creates the volume of quorate-0 from a snapshot. Do not start a member with it, but make a backup of it: see
-# docs/guides/kubernetes-restore.md#volume-snapshots.
+# docs/guides/kubernetes.md#volume-snapshots.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

@@ -8,7 +8,7 @@ kind: ConfigMap
 metadata:
   name: quorate
 data:
-  # The names of revoked tokens and certificates, one per line: see docs/guides/secrets.md#revoke-a-name.
+  # The names of revoked tokens and certificates, one per line: see docs/guides/security.md#revoke-a-name.
   revoked: ""
 ---
 # The name by which members and clients find the pods. It also lists the pods that are not ready.

@@ -3,7 +3,7 @@
 # Neither the installation nor `register` reports a problem.
 #
 # Expected: the spans are recorded, or a warning. Reason: dd-trace depends on a version below 1.10, so npm gives it a copy of its own, and
-# the API ignores a provider that an older copy has registered. docs/guides/sentry-and-datadog.md says which version to install.
+# the API ignores a provider that an older copy has registered. docs/guides/monitoring.md says which version to install.
 #
 # Output:
 #   1.9.0: recorded

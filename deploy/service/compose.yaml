@@ -1,4 +1,4 @@
-# The service "shop" with Docker Compose: see docs/guides/instances.md. Build the image with the Dockerfile, and then:
+# The service "shop" with Docker Compose: see docs/guides/deploy.md. Build the image with the Dockerfile, and then:
 #
 #   echo "QUORATE_SECRET=$(quorate secret)" > .env
 #   docker compose up --detach
@@ -36,5 +36,5 @@ services:
     stop_grace_period: 10m
 
 configs:
-  # The names of revoked tokens, one per line: see docs/guides/secrets.md#revoke-a-name.
+  # The names of revoked tokens, one per line: see docs/guides/security.md#revoke-a-name.
   revoked: { content: "\n" }

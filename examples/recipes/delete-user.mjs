@@ -1,5 +1,5 @@
 // Deletes a user at once, and all orders of that user in a job.
-// docs/guides/delete-rows.md explains it.
+// docs/guides/modules.md explains it.
 
 import { defineModule, defineQueue, table } from "quorate";
 import { testCluster } from "quorate/testing";

@@ -1,5 +1,5 @@
 // Pages for an API, with a cursor.
-// docs/guides/recipes.md explains it.
+// docs/guides/modules.md explains it.
 
 import { testCluster } from "quorate/testing";
 

@@ -19,7 +19,7 @@ test("the table of promises names all guides and pages of the reference, and no 
 
   const named = rows.flatMap(([, cell = ""]) => cell.match(/[\w/-]+/g) ?? []);
 
-  expect(named.toSorted()).toEqual(documents.toSorted());
+  expect(new Set(named)).toEqual(new Set(documents));
 });
 
 test("each promise has a reason, or properties that the reference lists and the simulator reports", () => {

@@ -2,7 +2,7 @@
 // @module-tag slow
 
 import { execFile } from "node:child_process";
-import { globSync, readFileSync } from "node:fs";
+import { globSync, readFileSync , statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
@@ -179,7 +179,7 @@ describe("the code that a program loads", () => {
     store: /^dist\/src\/store\//,
   };
 
-  /** Returns the names of the parts that a program loads, and its numbers of bundles and of modules in them. */
+  /** Returns the names of the parts that a program loads, and the number and the size of its bundles. */
   async function loadedBy(program: string) {
     const options = ["--input-type=module", "--eval", program + LIST_SCRIPTS];
     const paths = (await outputOf(process.execPath, ...options)).split("\n");
@@ -188,17 +188,15 @@ describe("the code that a program loads", () => {
     const parts = Object.entries(PARTS).flatMap(([name, pattern]) =>
       [...paths, ...modules].some((path) => pattern.test(path)) ? name : [],
     );
-    return { parts, bundles: bundles.length, modules: modules.length };
+    const bytes = bundles.reduce((sum, url) => sum + statSync(new URL(url)).size, 0);
+    return { parts, bundles: bundles.length, bytes };
   }
 
-  /** Each import loaded so many files before the package had bundles. */
-  const FORMER_FILES = 253;
-
   test("quorate/raft loads only the library", async () => {
-    const { parts, modules } = await loadedBy('import "quorate/raft";');
+    const { parts, bytes } = await loadedBy('import "quorate/raft";');
 
     expect(parts).toEqual(["library"]);
-    expect(modules).toBeLessThanOrEqual(0.6 * FORMER_FILES);
+    expect(bytes).toBeLessThan(1_050_000);
   });
 
   test("a program with replicate and its metrics loads nothing of the store", async () => {
@@ -226,7 +224,7 @@ describe("the code that a program loads", () => {
     onTestFinished(() => db.close());
     await db.ready();
 
-    const { parts, modules } = await loadedBy(`
+    const { parts, bytes } = await loadedBy(`
       import { connect } from "quorate";
       const db = connect({ endpoints: ["${address}"], timeoutMs: 30_000 });
       await db.put("key", 1);
@@ -234,7 +232,7 @@ describe("the code that a program loads", () => {
       await db.close();`);
 
     expect(parts).toEqual(["store"]);
-    expect(modules).toBeLessThanOrEqual(Math.ceil(0.55 * FORMER_FILES));
+    expect(bytes).toBeLessThan(800_000);
   });
 
   test("quorate/integrations leads a bundler to no native code", async () => {

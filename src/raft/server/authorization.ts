@@ -1,6 +1,6 @@
 /**
  * Enforces the role of a client, and logs refusals and the actions of operators. Every request passes here before it reaches the node.
- * `docs/reference/security.md` has the table of the roles.
+ * `docs/guides/security.md` has the table of the roles.
  */
 
 import { inspect } from "node:util";

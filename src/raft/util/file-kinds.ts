@@ -20,7 +20,7 @@ const KINDS = {
   export: [/^\{"type":"header"/, 'is an export, which only "quorate import" reads'],
   etcd: [
     /^\s*\{\s*"header":\s*\{\s*"cluster_id"/,
-    "is the JSON of etcdctl: convert it to the lines that docs/reference/export.md describes",
+    "is the JSON of etcdctl: convert it to the lines that docs/guides/backups.md describes",
   ],
 } as const;
 

@@ -64,7 +64,7 @@ export interface ModuleTable extends RowType {
  *
  * A table has at most 8 indexes, and an index at most 4 top-level fields. A row is only in an index if its first field is a string, a
  * number, a boolean or a date. A write with a string of more than 256 characters in such a field rejects with `RAFT_INVALID_COMMAND`.
- * The methods throw `RAFT_INVALID_OPTION`. See docs/guides/indexes.md.
+ * The methods throw `RAFT_INVALID_OPTION`. See docs/guides/modules.md.
  */
 export interface TableBuilder<
   Value,

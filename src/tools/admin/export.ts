@@ -1,4 +1,4 @@
-/** Turns the backup of a store into JSON Lines, which any program can read. `docs/reference/export.md` describes them. */
+/** Turns the backup of a store into JSON Lines, which any program can read. `docs/guides/backups.md` describes them. */
 
 import { randomUUID } from "node:crypto";
 import { openSync, closeSync, readSync, unlinkSync, writeFileSync } from "node:fs";

@@ -50,7 +50,7 @@ const rules: Rules<keyof DashboardOptions> = {
 };
 
 /**
- * Returns a handler that serves the dashboard at any path; see docs/guides/mount-dashboard.md. **It has no login, so put it behind your own.**
+ * Returns a handler that serves the dashboard at any path; see docs/guides/monitoring.md. **It has no login, so put it behind your own.**
  * The login must check a cookie or a password, because DNS rebinding gets past a check of the address. The handler itself refuses
  * cross-site requests. It does nothing until a page is opened, and ends with the client.
  *

@@ -1,5 +1,5 @@
 /**
- * Tries every kind of request, command and query with every role, and compares the result with the table in docs/reference/security.md. A new kind
+ * Tries every kind of request, command and query with every role, and compares the result with the table in docs/guides/security.md. A new kind
  * needs a row here. `test/raft/transport/roles.test.ts` does the same for the messages between members.
  */
 // @module-tag slow

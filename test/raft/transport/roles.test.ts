@@ -21,7 +21,7 @@ import { certificate, closeAll, TestNode } from "./fixtures.ts";
 
 afterEach(closeAll);
 
-/** The row of the table in docs/reference/security.md for each type. The compiler asks for that of a new one. */
+/** The row of the table in docs/guides/security.md for each type. The compiler asks for that of a new one. */
 const ROWS: Record<PeerMessage["type"], string> = {
   PreVote: "Speak Raft",
   PreVoteResponse: "Speak Raft",

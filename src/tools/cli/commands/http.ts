@@ -32,7 +32,7 @@ export function http(command: Command): void {
   connecting(command)
     .description(
       `Serves keys, watches, leases, locks, queues and modules to programs in any language. Each call is POST /v1/NAME with a
-JSON object; docs/reference/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
+JSON object; docs/guides/http.md lists them. The server is a client of the cluster and keeps nothing between requests, so you can run
 several behind a load balancer. GET /readyz says whether it reaches a leader.
 
 Without a token, it admits only its own user and root on Linux. Beyond loopback, it needs HTTPS and a token, or --insecure. SIGTERM and Ctrl-C end it after the requests in progress.
