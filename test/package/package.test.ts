@@ -2,7 +2,7 @@
 // @module-tag slow
 
 import { execFile } from "node:child_process";
-import { globSync, readFileSync , statSync } from "node:fs";
+import { globSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";

@@ -24,7 +24,13 @@ import type {
 import { resultFor, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import type { MachineOf } from "../definition/json-state.ts";
-import { callRules, checkOptions, format, identifier, throwIfInvalid } from "../util/check-options.ts";
+import {
+  callRules,
+  checkOptions,
+  format,
+  identifier,
+  throwIfInvalid,
+} from "../util/check-options.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
 import { read, watch } from "./queries.ts";

@@ -16,7 +16,11 @@ import type { ReadOptions } from "./options.ts";
 /** Time in milliseconds after which a watch asks again if its member is overloaded. */
 const RETRY_MS = 100;
 
-export function read(calls: Calls, query: unknown, options?: ReadOptions): Promise<Answered<unknown>> {
+export function read(
+  calls: Calls,
+  query: unknown,
+  options?: ReadOptions,
+): Promise<Answered<unknown>> {
   const plain = encodeQuery(query);
   const forms = new TwoForms(plain, exactQuery(textOf(query, plain)));
   const accept = (index: LogIndex, value: unknown) =>
@@ -46,7 +50,7 @@ async function* answersTo(
 ): AsyncGenerator<Answered<unknown>, void> {
   const { signal } = scope.endWith(given).endWith(calls.closing);
   try {
-    for (let seen: string | undefined; ; ) {
+    for (let seen: string | undefined; ;) {
       const forms = new TwoForms(plain, exactQuery(text, seen));
       const accept = (index: LogIndex, value: unknown) =>
         forms.isExact

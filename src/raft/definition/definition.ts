@@ -32,7 +32,13 @@ export interface CommandInfo {
 }
 
 /** A state and the commands that change it, for `replicate`, `jsonState` and `simulate`. `Previous` is the type of `previous`. */
-export interface Definition<State extends object, Commands, Previous = never, Query = void, Answer = never> {
+export interface Definition<
+  State extends object,
+  Commands,
+  Previous = never,
+  Query = void,
+  Answer = never,
+> {
   /** Says what the data means, in 1 to 64 characters. Members, folders and backups with another name are refused, so never change it. */
   readonly name: string;
   /**
@@ -71,7 +77,9 @@ export interface Definition<State extends object, Commands, Previous = never, Qu
     | ((
         state: DeepReadonly<NoInfer<State>>,
         info: Pick<CommandInfo, "time" | "version">,
-      ) => NoInfer<unknown extends Commands ? readonly [string, unknown?] : Call<Commands>> | undefined)
+      ) =>
+        | NoInfer<unknown extends Commands ? readonly [string, unknown?] : Call<Commands>>
+        | undefined)
     | undefined;
   /**
    * Raise it by one if you add a field, add or remove a command, or change what the state means. It becomes active when all members have it.
@@ -99,11 +107,14 @@ export interface Definition<State extends object, Commands, Previous = never, Qu
 }
 
 /** A `Definition` as a user writes it. The extra types give each command its state and input types, and compare it with `previous`. */
-export type CheckedDefinition<State extends object, Commands, Previous, Schemas, Query = never, Answer = unknown> = Definition<
-  State,
+export type CheckedDefinition<
+  State extends object,
   Commands,
-  Previous, Query, Answer
-> & {
+  Previous,
+  Schemas,
+  Query = never,
+  Answer = unknown,
+> = Definition<State, Commands, Previous, Query, Answer> & {
   readonly commands: {
     readonly [Name in keyof Schemas]:
       { readonly input: Schemas[Name]; readonly run: Run<State, Parsed<Schemas[Name]>> } | Function;
@@ -220,9 +231,22 @@ type BrokenContract<Name extends string> =
  * });
  * ```
  */
-export function defineState<State extends object, Commands, Schemas, Previous = never, Query = void, Answer = never, Given extends Field = Field>(
-  definition: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer> & { readonly [Name in Given]?: unknown },
-): Pick<Definition<State, Commands, Previous, Query, Answer>, Given | "name" | "initial" | "commands"> {
+export function defineState<
+  State extends object,
+  Commands,
+  Schemas,
+  Previous = never,
+  Query = void,
+  Answer = never,
+  Given extends Field = Field,
+>(
+  definition: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer> & {
+    readonly [Name in Given]?: unknown;
+  },
+): Pick<
+  Definition<State, Commands, Previous, Query, Answer>,
+  Given | "name" | "initial" | "commands"
+> {
   return definition;
 }
 

@@ -56,9 +56,9 @@ export interface Extension<Result = unknown> {
     check: (answer: unknown) => unknown,
   ) => unknown;
   /** Returns what turns an `ExactQuery` into a query whose answer is a text. `parse` gets the client's query. `outer` is as above. */
-  readonly exactQueries?: (outer: { readonly query: unknown }) =>
-    | { queryFor(exact: ExactQuery, parse: (query: unknown) => unknown): unknown }
-    | undefined;
+  readonly exactQueries?: (outer: {
+    readonly query: unknown;
+  }) => { queryFor(exact: ExactQuery, parse: (query: unknown) => unknown): unknown } | undefined;
   /** Returns how many writes a command contains. Default 1. Only metrics use it. It must not throw, whatever the bytes are. */
   readonly writesIn?: (payload: Uint8Array) => number;
   /**

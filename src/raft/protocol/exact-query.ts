@@ -16,7 +16,9 @@ export function exactQuery(text: string, seen?: string): ExactQuery {
 
 export function isExactQuery(value: unknown): value is ExactQuery {
   return (
-    Array.isArray(value) && value[0] === TAG && value.slice(1).every((each) => typeof each === "string")
+    Array.isArray(value) &&
+    value[0] === TAG &&
+    value.slice(1).every((each) => typeof each === "string")
   );
 }
 

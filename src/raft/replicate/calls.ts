@@ -230,7 +230,13 @@ export class DefinitionCalls {
         "RAFT_OVERLOADED",
         `the inputs of the unfinished calls have ${sizeOf(this.#largeLength)}, which is an eighth of the heap`,
       );
-    const call = this.#member.calls.propose(command, this.#accept, options, callRules, this.#batched);
+    const call = this.#member.calls.propose(
+      command,
+      this.#accept,
+      options,
+      callRules,
+      this.#batched,
+    );
     this.#largeLength += length;
     return call.finally(() => (this.#largeLength -= length));
   }

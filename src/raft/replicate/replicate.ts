@@ -111,7 +111,14 @@ export interface Replicated<Given> extends Omit<Replica<never, never>, "propose"
  * other fields or commands than the active version, `RAFT_CHANGE_UNSAFE` if a cluster of one has an empty `storage` and a log in its
  * data folder, or like `RaftNode.start`.
  */
-export function replicate<State extends object, Commands, Schemas, Previous = never, Query = void, Answer = never>(
+export function replicate<
+  State extends object,
+  Commands,
+  Schemas,
+  Previous = never,
+  Query = void,
+  Answer = never,
+>(
   options: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer> & ReplicateOptions,
 ): Promise<Replicated<Definition<State, Commands, Previous>>>;
 /** Starts a member for a full `StateMachine` instead of a definition. Its results must be plain data, as `withClients` describes. */
@@ -122,7 +129,14 @@ export function replicate<Result, Query, Answer, Command extends Uint8Array = Ui
   Replica<Command, Result> & { read(...asked: ReadArguments<Query, ReadOptions>): Promise<Answer> }
 >;
 // The common form comes twice. The first form decides whether `() => ["name"]` returns a tuple, and errors explain only the last one.
-export function replicate<State extends object, Commands, Schemas, Previous = never, Query = void, Answer = never>(
+export function replicate<
+  State extends object,
+  Commands,
+  Schemas,
+  Previous = never,
+  Query = void,
+  Answer = never,
+>(
   options: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer> & ReplicateOptions,
 ): Promise<Replicated<Definition<State, Commands, Previous>>>;
 export async function replicate(options: ReplicateOptions): Promise<Replica<never, unknown>> {

@@ -131,7 +131,8 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
   const { clock = systemClock, parseQuery = (value): unknown => value, ...sessions } = options;
   const encode = extension === undefined ? encodeResult : encodeImmutable;
   if (extension !== undefined) Object.assign(stateMachine, { extension });
-  const { checkingAnswer, exactQueries, isPrepared, remark } = (stateMachine as ExtendedMachine).extension ?? {};
+  const { checkingAnswer, exactQueries, isPrepared, remark } =
+    (stateMachine as ExtendedMachine).extension ?? {};
   const exact = exactQueries?.(stateMachine);
   const timeline = new Timeline();
   const limits = (): SessionLimits => sessionLimitsOf(sessions, bounds);
@@ -142,7 +143,8 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     remark,
     takesExactQueries: exact !== undefined,
     parseQuery(value: unknown) {
-      if (exact !== undefined && isExactQuery(value)) return exact.queryFor(value, parseQuery) as Query;
+      if (exact !== undefined && isExactQuery(value))
+        return exact.queryFor(value, parseQuery) as Query;
       const query = parseQuery(value);
       return (
         checkingAnswer === undefined ? query : checkingAnswer(stateMachine, query, checkAnswer)

@@ -288,7 +288,12 @@ test("a remote client knows the query of a definition, and its answer", () => {
 
   void (async () => {
     await replicate(shards);
-    await replicate({ name: "a", initial: { n: 0 }, commands: {}, query: ({ n }, by: number) => n * by });
+    await replicate({
+      name: "a",
+      initial: { n: 0 },
+      commands: {},
+      query: ({ n }, by: number) => n * by,
+    });
     const client = RaftClient.connect<typeof shards>("");
     expectTypeOf((await client.read(1)).answer).toEqualTypeOf<string | undefined>();
     for await (const { answer } of client.watch(1))

@@ -93,7 +93,10 @@ export async function membersWith<State>(
     lostTypes,
     /** Returns a client in another process. */
     connect: <Definition extends { commands: object }>() =>
-      RaftClient.connect<Definition>({ ...cluster.clientOptions("remote"), stateMachine: at(1).node.status().stateMachine }),
+      RaftClient.connect<Definition>({
+        ...cluster.clientOptions("remote"),
+        stateMachine: at(1).node.status().stateMachine,
+      }),
     at,
     settle,
     start,

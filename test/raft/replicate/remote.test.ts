@@ -13,7 +13,9 @@ function boardOf(onQuery: () => void = () => undefined) {
   return defineState({
     name: "board",
     initial: { values: new Map<unknown, unknown>() },
-    commands: { put: ({ values }, [key, value]: [unknown, unknown]) => void values.set(key, value) },
+    commands: {
+      put: ({ values }, [key, value]: [unknown, unknown]) => void values.set(key, value),
+    },
     query({ values }, key: unknown) {
       onQuery();
       if (values.get(key) === "broken") throw new TypeError("the query has a bug");
@@ -121,7 +123,11 @@ describe("a remote watch", () => {
   test("throws the error of its query, and ends with its signal or its client", async () => {
     const { client, put, next, settle } = await start();
     const stop = new AbortController();
-    const watches = [client.watch("a"), client.watch("b", { signal: stop.signal }), client.watch("c")];
+    const watches = [
+      client.watch("a"),
+      client.watch("b", { signal: stop.signal }),
+      client.watch("c"),
+    ];
     for (const watch of watches) await next(watch);
     const [failed, aborted, closed] = watches.map((watch) => watch.next().catch((error) => error));
 

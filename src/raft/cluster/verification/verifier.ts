@@ -99,7 +99,8 @@ export class Verifier implements Part {
     const { last } = this;
     if (last === undefined || last.index < index) return false;
     const { result } = verdictFor(this.#settings.raft.id, last) ?? {};
-    if (result === "equal" || last.members.every((each) => each.result === "undecided")) return true;
+    if (result === "equal" || last.members.every((each) => each.result === "undecided"))
+      return true;
     if (result !== "differs") this.#wanted.open = last;
     return false;
   }

@@ -117,7 +117,10 @@ export class CommandReplay {
     } finally {
       this.#state.thawRoot();
     }
-    const [refuses, before] = [isRefusal(readable(returned)), this.watermark?.outcomeOf(entry, index)];
+    const [refuses, before] = [
+      isRefusal(readable(returned)),
+      this.watermark?.outcomeOf(entry, index),
+    ];
     if (refuses && before === "success")
       throw needsFormerBuild(`this code refuses command ${index} (${name}), which has succeeded`);
     if (!refuses && before === "refusal")

@@ -249,7 +249,11 @@ export class SnapshotReceiver {
     try {
       if (files !== undefined) refusal = await files.write(data, done);
       else if (done || this.receivedBytes >= (incoming.staged + 1) * bounds.chunkBytes)
-        fits = await this.#node.parts.space.receive(snapshot.id, incoming.staged++, Buffer.concat(pieces.splice(0)));
+        fits = await this.#node.parts.space.receive(
+          snapshot.id,
+          incoming.staged++,
+          Buffer.concat(pieces.splice(0)),
+        );
     } finally {
       this.#isWriting = false;
     }

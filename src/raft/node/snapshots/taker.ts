@@ -295,7 +295,8 @@ export class SnapshotTaker {
       const wish = { isWanted: () => taking.isWanted, abandon };
       // The first step captures the state before any other command is applied.
       for await (const bytes of snapshotChunks(stateMachine, index, wish)) {
-        this.#lackedRoom = taking.isWanted && !(await space.stage(id, chunk++, bytes, "a snapshot"));
+        this.#lackedRoom =
+          taking.isWanted && !(await space.stage(id, chunk++, bytes, "a snapshot"));
         if (this.#lackedRoom) abandon();
         if (!taking.isWanted) break;
         size += bytes.length;

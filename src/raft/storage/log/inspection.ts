@@ -84,7 +84,11 @@ export class LogInspection {
     const names = await folder.list();
     // The member would create a new log.
     if (this.#reader.header === undefined && !names.includes(GUARD)) return undefined;
-    const snapshots = new Snapshots({ folder, storageId, later: () => Promise.resolve(undefined as never) });
+    const snapshots = new Snapshots({
+      folder,
+      storageId,
+      later: () => Promise.resolve(undefined as never),
+    });
     try {
       const log = await recoverLog(folder, names, {
         clusterName,
