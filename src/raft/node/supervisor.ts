@@ -38,6 +38,9 @@ interface OpenRun {
 /** Time in milliseconds after which the commands pause until the next turn, so that their entries and the heartbeats leave. */
 const TURN_MS = 8;
 
+/** More parts of a run wait for the commit of these. One huge write would get one segment, which only later entries could free. */
+const PARTS_IN_FLIGHT = 2;
+
 /** Room in bytes for what an entry has besides its piece of a run. */
 const HEAD_BYTES = 64;
 
@@ -106,10 +109,11 @@ export class Supervisor<Result> {
   }
 
   #work(now: number, leadership: Leadership): void {
-    const { clock, raft } = this.#settings;
+    const { clock, raft, bounds } = this.#settings;
     const endsAt = clock.now() + TURN_MS;
     for (;;) {
-      this.isWaiting = leadership.uncommittedBytes >= raft.maxUncommittedBytes;
+      const window = this.#open?.entries ? PARTS_IN_FLIGHT * bounds.partBytes : Infinity;
+      this.isWaiting = leadership.uncommittedBytes >= Math.min(window, raft.maxUncommittedBytes);
       const open = this.isWaiting ? undefined : (this.#open ??= this.#begin(now, leadership));
       if (open === undefined) return;
       if (open.entries === undefined) this.#step(open);
