@@ -86,11 +86,7 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   get graceMs(): number {
-    return Math.max(
-      this.#machine.state.graceMs,
-      this.#slow?.graceMs ?? 0,
-      this.notice.graceMs ?? 0,
-    );
+    return Math.max(this.#machine.graceMs, this.#slow?.graceMs ?? 0, this.notice.graceMs ?? 0);
   }
 
   get changedAt(): LogIndex {

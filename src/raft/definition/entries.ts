@@ -66,6 +66,15 @@ export function partOf(payload: Uint8Array): Part | undefined {
   return { isLast, position, bytes: bytes.subarray(colon + 1) };
 }
 
+/**
+ * Returns the time in milliseconds for which members bear with a slow leader that has logged these parts. After an election, all of them would
+ * be logged again.
+ */
+export function graceFor(parts: readonly Uint8Array[]): number {
+  const mebibytes = Math.floor((parts.length * (parts[0]?.length ?? 0)) / 2 ** 20);
+  return Math.min(3000, 500 * mebibytes);
+}
+
 export function linesOf(run: Buffer): string[] {
   let lines: string[] = [];
   for (let from = 0; from <= run.length;) {

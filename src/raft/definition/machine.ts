@@ -15,7 +15,7 @@ import { assertFits, versionOf, versionsOf } from "./definition.ts";
 import type { AnyDefinition, Outline, Version } from "./definition.ts";
 import type { Patch } from "./draft/patch.ts";
 import { Views } from "./draft/views.ts";
-import { bufferOf, decodeStart, hasMark, linesOf, partOf } from "./entries.ts";
+import { bufferOf, decodeStart, graceFor, hasMark, linesOf, partOf } from "./entries.ts";
 import { HeldState } from "./held-state.ts";
 import { copyOf, MAX_DIGITS } from "./values.ts";
 
@@ -67,6 +67,11 @@ export class Machine {
 
   get version(): number {
     return this.header.version || this.newest;
+  }
+
+  /** See `MachineLoad.graceMs`. */
+  get graceMs(): number {
+    return Math.max(this.state.graceMs, graceFor(this.#parts));
   }
 
   /** The active definition. */

@@ -1,6 +1,6 @@
 /** Stands before the state machine of a definition, and takes over while its log has the format of 0.4.0 or of the preview. */
 
-import { bufferOf } from "../../definition/entries.ts";
+import { bufferOf, graceFor } from "../../definition/entries.ts";
 import { Views } from "../../definition/draft/views.ts";
 import { nextTurn, SLICE_MS } from "../../definition/held-state.ts";
 import type { Machine } from "../../definition/machine.ts";
@@ -40,6 +40,10 @@ export class EarlierFormats {
   /** Whether a snapshot would lack something that later entries need. */
   get isUnconfirmed(): boolean {
     return this.replay.failure !== undefined || this.#pieces.length > 0;
+  }
+
+  get graceMs(): number {
+    return graceFor(this.#pieces);
   }
 
   start(host: MachineHost): void {

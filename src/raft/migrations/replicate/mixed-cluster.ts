@@ -67,7 +67,7 @@ export class MixedCluster implements Supervised, Announcer, Runner {
   }
 
   get graceMs(): number {
-    return this.#coordinator.graceMs;
+    return Math.max(this.#coordinator.graceMs, this.#formats.graceMs);
   }
 
   get changedAt(): LogIndex {
@@ -149,7 +149,8 @@ export class MixedCluster implements Supervised, Announcer, Runner {
     });
     if (this.#hasFailure) return this.#confirm(all, members);
     const lead = encoded({ type: "lead", id: this.#host?.id ?? "" });
-    if (older.length > 0) this.#conversion = undefined;
+    // The comparison needs all members, and commands must not wait for one that is lost.
+    if (older.length > 0 && this.#conversion?.saved === undefined) this.#conversion = undefined;
     if (this.#conversion?.term === term) return this.#convert(this.#conversion);
     if (older.length > 0) return leader.term === term ? undefined : lead;
     this.#conversion = { term };
