@@ -31,7 +31,7 @@ import { guideText } from "../support/guides.ts";
 const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
-const machines = guideText("state-machine", "raft-clients", "test-state-machine", "state-on-disk");
+const machines = guideText("state-machine", "raft-clients", "test-state-machine");
 const jobs = guideText("jobs", "cron");
 const ownParts = guideText("storage-and-transport").split(/^## /m);
 const ownStorage = ownParts.find((section) => section.startsWith("Keep the log")) ?? "";
