@@ -43,7 +43,7 @@ test("only a clock that jumps or exceeds the drift of leases is wrong, and its g
 
 test("the reference lists each excuse", () => {
   const url = new URL("../../../../docs/reference/simulator.md", import.meta.url);
-  const [, section = ""] = readFileSync(url, "utf8").split("## Excuses");
+  const [section = ""] = /^## Excuses.*?^## /ms.exec(readFileSync(url, "utf8")) ?? [];
 
   const names = Object.keys(EXCUSES).map((name) => name.replace(/[A-Z]/, " $&").toLowerCase());
 
