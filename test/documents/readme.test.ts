@@ -716,7 +716,7 @@ test("all tools in the documents exist", () => {
 });
 
 test("the table of entry points matches the exports of the package", async () => {
-  const [table = ""] = textOf("docs/reference/setups.md").split("## Loading the package");
+  const [table = ""] = textOf("docs/reference/compatibility.md").split("## Loading the package");
   const rows = [...table.matchAll(/^\| `(quorate[^`]*)` \| (.*) \|$/gm)];
   const subpaths = rows.map(([, path = ""]) => path.replace("quorate", "."));
   expect(new Set([...subpaths, "./package.json"])).toEqual(new Set(Object.keys(manifest.exports)));
