@@ -76,10 +76,22 @@ function storeProgram(text: string): string {
   return program;
 }
 
+/** Returns the program of the README that contains `text`. */
+function readmeProgram(text: string): string {
+  const program = programsIn(readme).find((each) => each.includes(text));
+  if (program === undefined) throw new Error(`no program of the README contains ${text}`);
+  return program;
+}
+
 const wordsIn = (text: string): number => text.trim().split(/\s+/).length;
 
 test("the README has at most 900 words", () => {
   expect(wordsIn(readme)).toBeLessThanOrEqual(900);
+});
+
+test("the code of the README fits 100 columns", () => {
+  const lines = (readme.match(/```[^]*?```/g) ?? []).flatMap((block) => block.split("\n"));
+  expect(lines.filter((line) => line.length > 100)).toEqual([]);
 });
 
 test("the prose of the documents wraps at about 100 columns", () => {
@@ -111,24 +123,24 @@ test("each example is linked, and a program that follows the link to an example 
 });
 
 test("the README's program for the store prints what its comment says, and ends after Ctrl-C @smoke", async () => {
-  const output = await outputInFolder(`${programsIn(readme)[1]} process.emit("SIGINT");`);
+  const output = await outputInFolder(`${readmeProgram("await embed(")} process.emit("SIGINT");`);
   expect(readme).toContain(`// ${output.trim()}, on every instance`);
 });
 
 test("the README's program for Raft alone prints what its comment says @smoke", async () => {
-  const program = programsIn(readme)[0] ?? "";
-  const output = await outputInFolder(program);
+  const output = await outputInFolder(readmeProgram("await replicate("));
   expect(readme).toContain(`state.total));    // ${output.trim()}, next time`);
 });
 
 test("the README's scenario prints what its comment says @smoke", async () => {
-  const output = await outputInFolder(programsIn(readme)[2] ?? "");
+  const output = await outputInFolder(readmeProgram("await scenario("));
   expect(readme).toMatch(new RegExp(`next\\.propose\\("add", 2\\)\\); +// ${output.trim()}\n`));
 });
 
 test("each row of figures in the README is a part of a row on the page of figures", () => {
+  const [speed = ""] = /^## Speed.*?^## /ms.exec(readme) ?? [];
   // The first two lines of a table are its head.
-  const rows = readme.match(/(?<=^\|.*\n\|.*\n)\|.*/gm) ?? [];
+  const rows = speed.match(/(?<=^\|.*\n\|.*\n)\|.*/gm) ?? [];
   expect(rows).not.toEqual([]);
   const guide = textOf("docs/reference/figures.md").replaceAll(/ +/g, " ");
   for (const row of rows) {

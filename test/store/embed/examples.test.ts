@@ -81,14 +81,15 @@ test("the first program runs unchanged as three processes, which agree on the ow
   expect(await Promise.all(programs.map((program) => program.stop("SIGINT")))).toEqual([0, 0, 0]);
 });
 
-test("the README's commands make one cluster of three instances of the first example @slow", async () => {
+test("the guide's commands make one cluster of three instances of the first example @slow", async () => {
   const [project, port] = [await Project.of("first"), await freePorts()];
   // On one host, a list of addresses stands for the name, and each instance must be told its own.
   const addresses = IDS.map((_, at) => `127.0.0.1:${port + at}`);
   project.edit("main.ts", "embed({", "$& address: process.env.ADDRESS,");
   const [, variables = "", file = "", command = ""] =
     /^export (.*)\nnode (\S+).*\nnpx quorate (.*?) +#/m.exec(
-      textOf("README.md")
+      guideText("deploy")
+        .replace("node server.js", "node main.ts")
         .replaceAll("shop.internal:7000", addresses.join())
         .replace("SECRET=...", `SECRET=${createSecret()}`),
     ) ?? [];
