@@ -1,4 +1,4 @@
-/** Tests that this build keeps the promises of docs/reference/versions.md to each recorded version. docs/contributing/releases.md says how to record one. */
+/** Tests that this build keeps the promises of docs/reference/compatibility.md to each recorded version. docs/contributing/releases.md says how to record one. */
 
 import { execFileSync } from "node:child_process";
 import { cpSync, mkdtempSync, readFileSync, rmSync } from "node:fs";

@@ -1,5 +1,5 @@
 /**
- * Installs the packed package, and uses it in each set-up of the table in `docs/reference/setups.md`. Needs the npm registry, so only
+ * Installs the packed package, and uses it in each set-up of the table in `docs/reference/compatibility.md`. Needs the npm registry, so only
  * `npm run test:separate -- installed` runs it.
  */
 

@@ -141,7 +141,7 @@ function reportOf(coverage: ReadonlyMap<string, FileCoverage>): string {
     "",
     ...[...folders].filter(([, lines]) => lines.length > 0).map(([...row]) => rowOf(...row)),
     rowOf("all", all),
-    `${others} further lines cannot be simulated; see docs/background/simulator.md`,
+    `${others} further lines cannot be simulated; see docs/reference/simulator.md`,
     "",
   ].join("\n");
 }

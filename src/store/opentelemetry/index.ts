@@ -1,5 +1,5 @@
 /**
- * `quorate/opentelemetry`: spans for the calls, attempts and steps of a client. See docs/reference/traces.md.
+ * `quorate/opentelemetry`: spans for the calls, attempts and steps of a client. See docs/guides/monitoring.md.
  *
  * The span of an attempt is never exported if its process dies. So the parent of a step is the span that has added the job, and not the
  * attempt. Spans have no messages of errors, because these often quote data.

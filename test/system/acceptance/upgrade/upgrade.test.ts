@@ -1,4 +1,4 @@
-/** Tests the promises of docs/reference/versions.md with real processes. It upgrades from the last release to this build, and from this build to one with the next format. */
+/** Tests the promises of docs/reference/compatibility.md with real processes. It upgrades from the last release to this build, and from this build to one with the next format. */
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
