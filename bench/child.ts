@@ -4,7 +4,14 @@ import { spawn, type ChildProcess, type SpawnOptions } from "node:child_process"
 import { EventEmitter, once } from "node:events";
 import { createInterface } from "node:readline";
 import { programPath } from "./files.ts";
-import type { FromChild, Job, LargeStateJob, LoadResult, ProbeJob } from "./load/job.ts";
+import type {
+  FromChild,
+  Job,
+  LargeStateJob,
+  LoadResult,
+  OwnStateJob,
+  ProbeJob,
+} from "./load/job.ts";
 import type { Access } from "./quorate/access.ts";
 
 interface ChildEvents {
@@ -104,7 +111,7 @@ export class Child extends EventEmitter<ChildEvents> {
 
   /** Runs a job. Calls `onMoment` when the measured time begins and ends. */
   async run(
-    job: Job | ProbeJob | LargeStateJob,
+    job: Job | ProbeJob | LargeStateJob | OwnStateJob,
     onMoment: (moment: "begin" | "end") => void = () => undefined,
   ): Promise<LoadResult> {
     const watch = ({ type }: FromChild): void => {

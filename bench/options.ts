@@ -82,6 +82,8 @@ export interface Plan {
   readonly orders?: number | undefined;
   /** The file of `--state-machine`. */
   readonly stateMachine?: string | undefined;
+  /** Its calls per second. By default, `clients` callers send as many as they can. */
+  readonly rate?: number | undefined;
   /** Whether `library` measures only the counter, for the summary. */
   readonly isBrief?: boolean;
 }
@@ -170,7 +172,8 @@ The main sections, as in --only writes,jobs:
 Options:
   --only SECTION[,..]     only these sections
   --all                   all sections, with more loads and longer measurements; takes about an hour
-  --state-machine FILE    measure your own code: a file that exports stateMachine and workload, and optionally storage and transport
+  --state-machine FILE    measure your own code: a file that exports stateMachine and workload, and optionally setUp, storage and transport
+  --rate N                with --state-machine: call workload N times per second, instead of as often as possible
   --against FOLDER        compare with the build of quorate in this folder, instead of etcd and Redis
   --rtt MS                add a round trip of 1 to ${MAX_RTT_MS} ms between the members, as in zones (2) or regions (70)
   --endpoints LIST        put a running cluster under full load, with ${WITH_ENDPOINTS.join(", ")}: host:port,host:port,...
@@ -218,6 +221,7 @@ function valuesOf(args: readonly string[]) {
       all: flag,
       only: text,
       "state-machine": text,
+      rate: text,
       against: text,
       rtt: text,
       endpoints: text,
@@ -262,6 +266,7 @@ function parse(args: readonly string[]): Options {
   const plan: Plan = {
     ...base,
     stateMachine,
+    rate: numberFrom("rate", values.rate),
     isBrief: isSummary,
     data,
     orders: numberFrom("orders", values.orders) ?? base.orders,
@@ -277,6 +282,12 @@ function parse(args: readonly string[]): Options {
 }
 
 function stateMachineFrom(values: Values): string | undefined {
+  if (values.rate !== undefined && values["state-machine"] === undefined)
+    throw new Error("--rate needs --state-machine");
+  if (values.rate !== undefined && values.clients !== undefined)
+    throw new Error(
+      "--rate excludes --clients: the calls begin on time, however many are unanswered",
+    );
   if (values["state-machine"] === undefined) return undefined;
   const other = (["only", "all", "rtt", "endpoints"] as const).find((name) => values[name]);
   if (other !== undefined)

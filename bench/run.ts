@@ -131,7 +131,7 @@ export class Run {
       await this.#warmUpFor(system, { ...workload.job, turnMs: undefined });
     this.progress.step(`${workload.what}, ${loadText(workload.load)}`);
     await this.inTurns(systems, this.plan.rounds, async (system) => {
-      this.#recordLoad(system, workload, await this.measure(system, workload.job));
+      this.recordLoad(system, workload, await this.measure(system, workload.job));
     });
   }
 
@@ -180,7 +180,8 @@ export class Run {
     await this.warmUp(system, job, WARM_UP[operation][clients]);
   }
 
-  #recordLoad(system: System, { what, load, job }: Workload, measured: Measured): void {
+  /** Records the rate, the latency and the resources of one measurement. */
+  recordLoad(system: System, { what, load, job }: Workload, measured: Measured): void {
     const record = (name: string, value: number | undefined, isDetail = true): void =>
       this.record(system, { what: name, load, isDetail }, value);
     const { latency } = measured;

@@ -95,6 +95,14 @@ groups:
         annotations:
           summary: "{{ $labels.member }} cannot switch to the next version. Its status says what to do."
           guide: docs/guides/replicate.md
+      - alert: QuorateCommandFails
+        # Only a definition of replicate counts refusals apart from errors.
+        expr: sum by (job, namespace, module, name) (increase(quorate_call_errors_total[10m]) and quorate_call_refusals_total) > 0
+        for: 0m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.name }} of {{ $labels.module }} has failed. "quorate status" and the log of the leader say why.'
+          guide: docs/guides/replicate.md#on-call
       - alert: QuorateNotVerified
         expr: time() - max by (job, namespace) (quorate_verification_timestamp_seconds) > 2 * 86400
         for: 1h

@@ -70,6 +70,11 @@ export type LargeStateJob =
   | { readonly large: "snapshots" }
   | { readonly large: "comparison" };
 
+/** A job for the file of `--state-machine`. `watch` begins to measure stalls, and `report` ends that. */
+export type OwnStateJob =
+  | { readonly own: "set up" | "watch" | "report" }
+  | { readonly own: "walk"; readonly perSecond: number | undefined };
+
 export interface LoadResult {
   /** Number of successful responses within `elapsedMs`. */
   readonly count: number;
@@ -88,7 +93,9 @@ export interface LoadResult {
   readonly failure?: string | undefined;
   /** Size of the JavaScript objects and buffers of a member that has collected its garbage. */
   readonly heapBytes?: number;
-  /** The longest waits of a `LargeStateJob`, by their names. */
+  /** Maximum resident memory of a member since its start. */
+  readonly peakBytes?: number;
+  /** The longest waits of a `LargeStateJob` or an `OwnStateJob`, by their names. */
   readonly longestMs?: Readonly<Record<string, number>>;
 }
 

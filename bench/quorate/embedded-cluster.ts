@@ -1,10 +1,12 @@
 /** A cluster of processes that each embed a member, and create the load themselves. */
 
+import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import { removeScratch, scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import { Child } from "../child.ts";
 import { programPath } from "../files.ts";
 import { UNLIMITED_MS, type Job, type LargeStateJob, type LoadResult } from "../load/job.ts";
+import type { OwnStateJob } from "../load/job.ts";
 import type { Measured } from "../measured.ts";
 import { freeBasePort } from "../ports.ts";
 import { usageOf } from "../process-usage.ts";
@@ -143,7 +145,16 @@ export class EmbeddedSystem implements Replicated {
     return measureWith((job.atFollower === true ? follower : undefined) ?? leader, pids, job);
   }
 
-  runAtAll(job: LargeStateJob): Promise<LoadResult[]> {
+  /** Whether each member has written to its folder. */
+  get hasFiles(): boolean {
+    return [...this.#members.keys()].every((id) => readdirSync(join(this.#folder, id)).length > 0);
+  }
+
+  async runAtLeader(job: OwnStateJob): Promise<LoadResult> {
+    return (await this.#leader()).run(job);
+  }
+
+  runAtAll(job: LargeStateJob | OwnStateJob): Promise<LoadResult[]> {
     return Promise.all([...this.#members.values()].map((member) => member.run(job)));
   }
 

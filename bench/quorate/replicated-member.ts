@@ -11,13 +11,15 @@ import { messageOf } from "../../src/raft/errors.ts";
 import type { Replicated, Storage, Transport } from "../../src/raft/index.ts";
 import type { AnyCommands } from "../../src/raft/definition/definition.ts";
 import { orReject } from "../../src/raft/util/promises.ts";
+import { isRefusal } from "../../src/raft/util/refusal.ts";
 import { blockTurns } from "../load/busy-loop.ts";
-import type { Job, LoadResult, ProbeJob } from "../load/job.ts";
+import type { Job, LoadResult, OwnStateJob, ProbeJob } from "../load/job.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { settle, type Target } from "../load/target.ts";
 import { importFrom } from "./build.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 import { serveLargeState } from "./large-state.ts";
+import { runOwnJob } from "./own-state.ts";
 
 type Place = Readonly<Record<"id" | "address" | "folder", string>>;
 
@@ -34,6 +36,8 @@ interface Subject {
   /** A definition, or a function that returns a `StateMachine`. */
   readonly stateMachine: object | (() => object);
   readonly workload: (client: Pick<Calls, "propose">) => unknown;
+  /** Fills the state. It runs once, on the leader. */
+  readonly setUp?: Subject["workload"];
   readonly storage?: (place: Place) => Storage | Promise<Storage>;
   readonly transport?: (place: Place) => Transport | Promise<Transport>;
 }
@@ -99,15 +103,33 @@ try {
   else
     await serve(
       { counter, level, bank }[subjectName] ??
-        ((await import(pathToFileURL(subjectName).href)) as Subject),
+        withRefusals((await import(pathToFileURL(subjectName).href)) as Subject),
     );
 } catch (error) {
   tellParent({ type: "error", message: `${subjectName}: ${messageOf(error)}` });
 }
 
-async function serve({ stateMachine, workload, storage, transport }: Subject): Promise<void> {
+/** Checks the exports of a user's file. A refusal of its workload is an answer, and no failure. */
+function withRefusals(subject: Subject): Subject {
+  const { stateMachine, workload, setUp } = subject;
   if (!stateMachine || typeof workload !== "function")
     throw new Error("it must export stateMachine and the function workload");
+  if (setUp !== undefined && typeof setUp !== "function")
+    throw new Error("its export setUp must be a function");
+  const unlessRefusal = (error: unknown) => (isRefusal(error) ? undefined : Promise.reject(error));
+  return {
+    ...subject,
+    workload: (client) => Promise.resolve(workload(client)).catch(unlessRefusal),
+  };
+}
+
+async function serve({
+  stateMachine,
+  workload,
+  setUp,
+  storage,
+  transport,
+}: Subject): Promise<void> {
   const place = { id, folder, address: members.find((each) => each.id === id)?.address ?? "" };
   if (storage) await mkdir(folder, { recursive: true });
   const replica = await replicate({
@@ -122,9 +144,9 @@ async function serve({ stateMachine, workload, storage, transport }: Subject): P
   const { propose, read, version } = replica;
   const random = new Rng(1, id);
   let thenReads = false;
+  const clientOf = (client: number) => ({ propose, read, version, random, sleep, client });
   const put: Target["put"] = (token, _key, _value, outcome) => {
-    const client = { propose, read, version, random, sleep, client: token };
-    const call = orReject(() => Promise.resolve(workload(client)));
+    const call = orReject(() => Promise.resolve(workload(clientOf(token))));
     settle(thenReads ? call.then(() => read(totalOf, LOCAL)) : call, token, outcome);
   };
   const target: Target = {
@@ -136,7 +158,16 @@ async function serve({ stateMachine, workload, storage, transport }: Subject): P
     get: (token, _key, outcome) => settle(read(totalOf), token, outcome),
   };
   let unblock: (() => void) | undefined;
-  const run = async (job: Job | (ProbeJob & { probe: "block" })): Promise<LoadResult> => {
+  const own = {
+    node: replica.node,
+    ready: replica.ready,
+    target,
+    setUp: () => setUp?.(clientOf(0)),
+  };
+  const run = async (
+    job: Job | OwnStateJob | (ProbeJob & { probe: "block" }),
+  ): Promise<LoadResult> => {
+    if ("own" in job) return runOwnJob(own, job);
     if (!("probe" in job)) return runLoad(target, job);
     unblock?.();
     unblock = job.turnMs > 0 ? await blockTurns(job.turnMs) : undefined;

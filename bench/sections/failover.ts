@@ -14,6 +14,8 @@ const MAX_PAUSE_MS = 200;
 interface Scenario {
   readonly what: string;
   readonly signal: "SIGKILL" | "SIGSTOP";
+  /** Whether the leader fails only once, and is not restarted. */
+  readonly isFinal?: boolean;
 }
 
 /** The process of the leader dies, and the kernel closes its connections. */
@@ -37,15 +39,15 @@ export async function measureEmbeddedFailover(run: Run, clusters: Clusters): Pro
   await failInTurns(run, systems, { what: "failover in ms, frozen, embed", signal: "SIGSTOP" });
 }
 
-async function failInTurns(
+export async function failInTurns(
   run: Run,
   systems: readonly Replicated[],
-  { what, signal }: Scenario,
+  { what, signal, isFinal = false }: Scenario,
 ): Promise<void> {
   run.progress.step(`sending ${signal} to the leader`);
   const startedAt = performance.now();
   const restartedAt = new Map<Replicated, number>();
-  await run.inTurns(systems, run.plan.kills, async (system) => {
+  await run.inTurns(systems, isFinal ? 1 : run.plan.kills, async (system) => {
     await using leader = await system.findLeader();
     const settledInMs = (restartedAt.get(system) ?? startedAt) + SETTLE_MS - performance.now();
     // A random moment between two heartbeats.
@@ -56,7 +58,7 @@ async function failInTurns(
     await leader.write();
     run.record(system, { what }, performance.now() - failedAt);
 
-    await leader.restart();
+    if (!isFinal) await leader.restart();
     restartedAt.set(system, performance.now());
   });
 }

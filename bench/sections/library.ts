@@ -10,6 +10,7 @@ import { THIS_BUILD } from "../quorate/build.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { Run, Workload } from "../run.ts";
 import { variantOf, type System } from "../system.ts";
+import { measureOwnState } from "./own-state.ts";
 
 /** Debian's packages, by the name in the report. */
 const PACKAGES = {
@@ -35,8 +36,7 @@ export async function measureLibrary(run: Run, clusters: Clusters): Promise<void
     const command = [process.execPath, programPath("quorate/replicated-member.js"), subject];
     return clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, { command }));
   };
-  if (stateMachine !== undefined)
-    return measureCalls(run, await clustersOf(stateMachine), "calls of workload");
+  if (stateMachine !== undefined) return measureOwnState(run, clusters, stateMachine);
   if (isBrief) return measureCalls(run, await clustersOf("counter"), "Raft alone: commands");
   const hashicorp = await hashicorpOf(clusters);
   const counters = await clustersOf("counter");

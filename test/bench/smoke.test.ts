@@ -194,6 +194,8 @@ test("--state-machine measures a user's definition with its storage, and names a
 
   expect(stdout).toMatch(/calls of workload\/s, 2 callers *\| *[1-9]/);
   expect(stdout).not.toContain("failed");
+  expect(stdout).toMatch(/failover in ms, killed *\| *[1-9]/);
+  expect(stdout).toContain("To measure a restart");
   await expect(bench(folder, "--state-machine half.mjs")).rejects.toMatchObject({
     stdout: expect.stringContaining("must export"),
   });
@@ -205,12 +207,73 @@ test("--state-machine fails if a follower dies", async () => {
   const machine = `import { mkdirSync } from "node:fs";
     let leads = false;
     const isFirst = () => { try { return !mkdirSync(${JSON.stringify(join(folder, "died"))}); } catch { return false; } };
-    export const stateMachine = { name: "dying", initial: {}, commands: { run: () => void (!leads && isFirst() && process.exit(1)) } };
-    export const workload = ({ propose }) => ((leads = true), propose("run"));`;
+    export const stateMachine = () => ({
+      apply: (commands) => commands.map(() => void (!leads && isFirst() && process.exit(1))),
+      query() {}, async *snapshot() {}, async restore() {},
+    });
+    export const workload = ({ propose }) => ((leads = true), propose(Uint8Array.of(1)));`;
   await writeFile(join(folder, "dying.mjs"), machine);
 
   await expect(bench(folder, "--clients 2 --state-machine dying.mjs")).rejects.toMatchObject({
     code: 1,
     stdout: expect.stringContaining("has ended"),
   });
+});
+
+test("--state-machine sets up a state, keeps a rate, and reports its memory, its stall, a restart and a failover", async () => {
+  const [folder, rate, stallMs, mib] = [await newFolder(), 40, 70, 24];
+  await writeFile(
+    join(folder, "large.mjs"),
+    `import { Refusal } from "${ROOT}dist/bundles/src/raft/index.js";
+    let calls = 0;
+    export const stateMachine = { name: "large", initial: { rows: [] }, commands: {
+      fill: ({ rows }) => void rows.push(String(rows.length % 10).repeat(2 ** 20)),
+      use({ rows }, call) {
+        if (rows.length !== ${mib}) throw new Error("the state is not set up");
+        if (call === 3) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ${stallMs});
+        throw new Refusal("TAKEN");
+      },
+    } };
+    export async function setUp({ propose }) { for (let n = 0; n < ${mib}; n += 1) await propose("fill"); }
+    export const workload = ({ propose }) => propose("use", (calls += 1));`,
+  );
+
+  const { stdout } = await bench(
+    folder,
+    `--state-machine large.mjs --rate ${rate} --seconds 2 --json`,
+  );
+
+  const { figures, failures, errors } = JSON.parse(stdout) as Results;
+  const values = Object.fromEntries(figures.map(({ what, clusters }) => [what, clusters[0]?.[0]]));
+  expect([failures, errors]).toEqual([[], []]);
+  expect(values["calls of workload/s"]).toBeGreaterThan(rate / 2);
+  expect(values["calls of workload/s"]).toBeLessThan(rate * 2);
+  expect(values["longest stall of a member in ms"]).toBeGreaterThanOrEqual(stallMs);
+  expect(values["live heap of a member in MiB"]).toBeGreaterThan(mib);
+  expect(values["peak memory of a member in MiB"]).toBeGreaterThan(mib);
+  expect(values["longest call in ms while saving and comparing"]).toBeGreaterThan(0);
+  expect(values["restart of a killed member in ms"]).toBeGreaterThan(0);
+  expect(values["failover in ms, killed"]).toBeGreaterThan(0);
+});
+
+test("--state-machine also measures a full state machine, and refuses a rate that it cannot use", async () => {
+  const folder = await newFolder();
+  await writeFile(
+    join(folder, "full.mjs"),
+    `export const stateMachine = () => ({ apply: (all) => all.map(() => 0), query() {}, async *snapshot() {}, async restore() {} });
+    export const workload = ({ propose }) => propose(Uint8Array.of(1));`,
+  );
+
+  const { stdout } = await bench(folder, "--state-machine full.mjs --rate 20");
+
+  expect(stdout).toMatch(/restart of a killed member in ms *\| *[1-9]/);
+  for (const args of [
+    "--rate 5",
+    "--state-machine full.mjs --rate 0",
+    "--state-machine full.mjs --rate 5 --clients 2",
+  ])
+    await expect(bench(folder, args)).rejects.toMatchObject({
+      code: 2,
+      stderr: expect.stringMatching(/^--rate /),
+    });
 });

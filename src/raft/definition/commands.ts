@@ -41,6 +41,8 @@ export const MARK = {
   batch: "*",
   /** A payload with which the leader runs `upgrade`. */
   upgrade: "^",
+  /** A payload with the time of a backup, in milliseconds since 1970. */
+  backup: "@",
   /** The log has only the following three; see `entries.ts`. */
   start: "=",
   part: "-",

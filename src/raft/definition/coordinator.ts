@@ -8,8 +8,9 @@ import type { LogIndex, NodeId, Term } from "../core/types.ts";
 import type { LedCluster } from "../interfaces/state-machine.ts";
 import type { Announcer, LedMember, LedMembers } from "../interfaces/extension.ts";
 import type { MachineHost, Supervised } from "../interfaces/extension.ts";
+import type { DefinitionStatus } from "../interfaces/members.ts";
 import { format } from "../util/check-options.ts";
-import { describeThrown, MARK } from "./commands.ts";
+import { describeThrown, errorLine, MARK } from "./commands.ts";
 import { MAX_VALUE_BYTES, outlineOf, type AnyDefinition, type Outline } from "./definition.ts";
 import { encodeStart } from "./entries.ts";
 import type { Machine } from "./machine.ts";
@@ -82,6 +83,7 @@ export class Coordinator implements Supervised, Announcer {
 
   onTurn(now: number): void {
     this.#machine.onTurn(now);
+    if (this.#host.leader() !== this.#host.id) this.#machine.failures.now = Infinity;
     if (now > (this.#slow?.until ?? Infinity)) this.#slow = undefined;
   }
 
@@ -131,6 +133,11 @@ export class Coordinator implements Supervised, Announcer {
     return isLeader && version > 1 ? `reports that version ${version} is active` : undefined;
   }
 
+  get status(): DefinitionStatus {
+    const { header, failures } = this.#machine;
+    return { version: header.version, failures: failures.list() };
+  }
+
   get announcement(): string {
     const [{ notice }, { failedUpgrade }] = [this, this.#runner];
     const [next, graceMs] = [
@@ -172,6 +179,7 @@ export class Coordinator implements Supervised, Announcer {
 
   /** Sends the notice, with the fields in `more`, to the members that lack it. */
   tell(all: readonly Reporter[], { time }: LedCluster, more?: object): Notice {
+    this.#machine.failures.now = time;
     const graces = all.map(({ graceMs = 0, isUnreachable }) => (isUnreachable ? 0 : graceMs));
     const notice: Notice = {
       from: this.#host.id,
@@ -193,6 +201,7 @@ export class Coordinator implements Supervised, Announcer {
     const { clock, logger } = this.#host;
     const startedAt = clock.now();
     if (this.holdsCommands(term) || startedAt < this.#restsUntil) return undefined;
+    const count = machine.activity.whileLeading;
     try {
       const due = machine.view((state) => definition.whileLeading?.(state, { time, version }));
       // JavaScript has many ways to say that nothing is due, as in `isDue && command`.
@@ -203,10 +212,15 @@ export class Coordinator implements Supervised, Announcer {
       if (bytes.length <= MAX_VALUE_BYTES) return bytes;
       throw new RangeError(`its command has more than ${MAX_VALUE_BYTES} bytes`);
     } catch (error) {
-      logger.error(`whileLeading has failed: ${describeThrown(error)}`);
+      const text = describeThrown(error);
+      logger.error(`whileLeading has failed: ${text}`);
+      count.errors += 1;
+      machine.failures.add(count.name, errorLine("RAFT_QUERY_FAILED", "rejected", text), time);
       return undefined;
     } finally {
       const now = clock.now();
+      count.calls += 1;
+      count.ms += now - startedAt;
       this.#restsUntil = now + Math.min(MAX_REST_MS, REST * (now - startedAt));
     }
   }

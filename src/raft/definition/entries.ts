@@ -8,6 +8,7 @@
  * | a name, a tab and a result | A command has run. An empty line stands for a command whose caller has given up. |
  * | a tab and a list | The patch of the commands since the previous one; see `draft/patch.ts`. |
  * | a tab and a string | A command has notified this subject. `null` stands for a subject that is no string, and wakes all queries. |
+ * | a tab and a number | A backup was made at this time, in milliseconds since 1970. |
  * | a tab and an object | This version becomes active. The patch that follows is for `{ state }`, so that it can replace the whole state. |
  *
  * A long run is cut into parts. Each entry begins with its mark, the number of earlier parts, and a colon. Members only collect the parts, and

@@ -33,12 +33,20 @@ const SMALL_VALUES = 5000;
 /** More records than this stay in the order of the state, because sorting them would block. */
 const MAX_SORTED = 30_000;
 
+/** `measure` rests for a millisecond per `bytesPerMs` of the state, which keeps it far below a hundredth of the time. */
+const MEASURE_REST = { minMs: 1000, bytesPerMs: 100 };
+
 export class HeldState {
   value: object;
   /** Without a host, walks run in one piece, and nothing is logged. */
   host: MachineHost | undefined;
   /** Time in milliseconds for which this state may block the event loop, by its size at the last walk. */
   graceMs = 0;
+  /** Size of the state as a snapshot, when it was last saved, restored or measured. */
+  bytes: number | undefined;
+  #sizedAt = -Infinity;
+  /** Whether the state may have changed since `bytes` was measured. */
+  #hasChanged = true;
   readonly #walks = new Set<Walk>();
   /** An upper bound for the number of values: those at the last walk, and the bytes of the patches since. */
   #values = 0;
@@ -54,6 +62,7 @@ export class HeldState {
   patch(root: object, patch: Patch, bytes: number): boolean {
     const fits = applyPatch(root, patch, this.#walks.size === 0 ? undefined : this.#keep);
     this.#values += bytes;
+    this.#hasChanged = true;
     this.#watchHeap();
     return fits;
   }
@@ -64,11 +73,25 @@ export class HeldState {
     root: object,
     writer: Visitor & Pick<Writer, "takeLine"> = new Writer(),
   ): AsyncGenerator<Uint8Array> {
-    let isFirst = true;
+    let bytes = 0;
     for await (const _ of this.#steps(root, writer)) {
-      yield isFirst ? lineOf(first) : writer.takeLine();
-      isFirst = false;
+      const line = bytes === 0 ? lineOf(first) : writer.takeLine();
+      bytes += line.length;
+      yield line;
     }
+    this.#onSized(bytes);
+  }
+
+  /** Begins to update `bytes` if that is due. */
+  measure(now: number): void {
+    const restMs = Math.max(MEASURE_REST.minMs, (this.bytes ?? 0) / MEASURE_REST.bytesPerMs);
+    if (!this.#hasChanged || this.#walks.size > 0 || now < this.#sizedAt + restMs) return;
+    this.#hasChanged = false;
+    const walk = async (): Promise<void> => {
+      for await (const _ of this.snapshot([], this.value));
+    };
+    // It fails if the node stops.
+    walk().catch(() => undefined);
   }
 
   /** Reads a snapshot, unless `check` throws for its first line. Returns its root. Rejects with `RAFT_CORRUPT`. */
@@ -78,8 +101,9 @@ export class HeldState {
     reader: Reader = new Reader(),
   ): Promise<object> {
     const clock = this.host?.clock;
-    let [isFirst, since] = [true, clock?.now() ?? 0];
+    let [isFirst, since, bytes] = [true, clock?.now() ?? 0, 0];
     for await (const line of linesOf(chunks)) {
+      bytes += Buffer.byteLength(line) + 1;
       if (isFirst) check(line);
       else reader.read(JSON.parse(line) as unknown[]);
       isFirst = false;
@@ -91,6 +115,7 @@ export class HeldState {
     if (reader.root === undefined)
       throw new RaftError("RAFT_CORRUPT", "the snapshot ends too early");
     this.#onMeasured(reader);
+    this.#onSized(bytes);
     return reader.root;
   }
 
@@ -134,6 +159,11 @@ export class HeldState {
   readonly #keep = (item: object): void => {
     for (const walk of this.#walks) walk.keep(item);
   };
+
+  #onSized(bytes: number): void {
+    this.bytes = bytes;
+    this.#sizedAt = this.host?.clock.now() ?? 0;
+  }
 
   #onMeasured(size: Walk | Reader): void {
     this.graceMs = graceOf(size);

@@ -4,6 +4,7 @@ import { whenDiskIsFull, type StateMachine } from "../interfaces/state-machine.t
 import type { Wait } from "../interfaces/waiting.ts";
 import type { Bounds } from "../util/bounds.ts";
 import { checkOptions } from "../util/check-options.ts";
+import { checkBackupNote } from "./backup-note.ts";
 import { MARK, type JsonCommand } from "./commands.ts";
 import { Coordinator } from "./coordinator.ts";
 import { definitionRules, REQUIRED } from "./definition.ts";
@@ -102,7 +103,10 @@ export function stateMachineOf(definition: AnyDefinition, bounds?: Bounds): Defi
       supervised: cluster,
       announcer: cluster,
       runner: cluster,
-      prepareCommand: (payload) => machine.prepare(payload),
+      prepareCommand: (payload) =>
+        hasMark(payload, MARK.backup)
+          ? checkBackupNote(payload, machine.header.version > 0 && !formats.isActive)
+          : machine.prepare(payload),
       isPrepared: isParsed,
       writesIn,
       remark: () => coordinator.remark,

@@ -10,6 +10,7 @@ import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Notifier, Wait, Waits } from "../interfaces/waiting.ts";
 import { atLimit, BOUNDS, type Bounds } from "../util/bounds.ts";
+import { Activity } from "./activity.ts";
 import { commandFrom, describeThrown, lineOf, MARK, NOT_JSON, observed } from "./commands.ts";
 import { assertFits, versionOf, versionsOf } from "./definition.ts";
 import type { AnyDefinition, Outline, Version } from "./definition.ts";
@@ -17,6 +18,7 @@ import type { Patch } from "./draft/patch.ts";
 import { Views } from "./draft/views.ts";
 import { bufferOf, decodeStart, hasMark, linesOf, partOf } from "./entries.ts";
 import { HeldState } from "./held-state.ts";
+import { RecentFailures } from "./recent-failures.ts";
 import { copyOf, MAX_DIGITS } from "./values.ts";
 
 /** All that a snapshot has besides the state and the parts. */
@@ -25,6 +27,8 @@ export interface Header extends Outline {
   changedAt: LogIndex;
   /** The difference between the number of a command and its log index. */
   indexOffset: number;
+  /** Time of the last backup, in milliseconds since 1970. */
+  backupAt?: number;
 }
 
 export const SNAPSHOT_FORMAT = "state 4";
@@ -48,6 +52,10 @@ export class Machine {
   keep: ((sender: string, key: string, result: string) => void) | undefined;
   /** Gets each version that becomes active, or arrives in a snapshot. */
   onVersion: ((outline: Outline) => void) | undefined;
+  /** Whether this is the definition that has written the log. Without it, the state can only be restored and shown. */
+  hasCode = true;
+  readonly activity: Activity;
+  readonly failures = new RecentFailures();
   readonly bounds: Bounds;
   views: Pick<Views, "read" | "forget" | "size"> = new Views();
   readonly #changes = new Notifier();
@@ -63,6 +71,7 @@ export class Machine {
     this.versions = new Map([...versionsOf(definition)].map(([at, each]) => [at, versionOf(each)]));
     this.newest = definition.version ?? 1;
     this.state = new HeldState(copyOf("initial", definition.initial));
+    this.activity = new Activity(definition.name, [...this.versions.values()], this.state);
   }
 
   get version(): number {
@@ -87,6 +96,7 @@ export class Machine {
     try {
       if (command?.parse !== undefined) output = command.parse(`the input of ${name}`, input);
     } catch (cause) {
+      this.activity.onCall(name, MARK.refusal, 0);
       if (isRaftError(cause, "RAFT_INVALID_COMMAND")) throw cause;
       throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
     }
@@ -106,7 +116,9 @@ export class Machine {
 
   /** Returns one encoded result for each entry. */
   apply(entries: readonly AppliedCommand[]): string[] {
-    return entries.map((entry) => this.#applyEntry(entry));
+    const results = entries.map((entry) => this.#applyEntry(entry));
+    this.activity.publish(this.header.version, this.header.backupAt);
+    return results;
   }
 
   /** Calls a function of the user with the state, which that function cannot change. */
@@ -152,6 +164,8 @@ export class Machine {
   }
 
   onTurn(now: number): void {
+    if (this.activity.isObserved && this.header.version > 0) this.state.measure(now);
+    this.activity.publish(this.header.version, this.header.backupAt);
     this.#viewedAt ??= now;
     if (this.views.size > IDLE_VIEWS.count && now > this.#viewedAt + IDLE_VIEWS.ms)
       this.views.forget();
@@ -188,7 +202,7 @@ export class Machine {
 
   /** Throws `RAFT_FORMAT_VERSION` unless this code can run a version of the log. */
   assertFits(outline: Outline): void {
-    if (outline.version > 0) assertFits(this.known(outline.version), outline);
+    if (outline.version > 0 && this.hasCode) assertFits(this.known(outline.version), outline);
   }
 
   /** Returns the definition of a version. Throws `RAFT_FORMAT_VERSION`, which stops the node. */
@@ -256,11 +270,16 @@ export class Machine {
     for (let at = 1; at < lines.length; at += 1) {
       const line = lines[at] as string;
       if (!line.startsWith("\t")) {
-        results.push(line.slice(line.indexOf("\t") + 1));
+        const tab = line.indexOf("\t");
+        const result = line.slice(tab + 1);
+        results.push(result);
+        if (result.startsWith(MARK.error) && header.names.includes(line.slice(0, tab)))
+          this.failures.add(line.slice(0, tab), result, entry.time);
         continue;
       }
-      const item = JSON.parse(line) as Patch | Outline | string | null;
+      const item = JSON.parse(line) as Patch | Outline | string | number | null;
       if (typeof item === "string" || item === null) this.#waits.notify(item);
+      else if (typeof item === "number") header.backupAt = item;
       else if ("version" in item) this.assertFits((next = item));
       else {
         const holder = { state: state.value };

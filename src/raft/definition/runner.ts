@@ -16,6 +16,7 @@ import { atLimit } from "../util/bounds.ts";
 import { putField, sizeOf } from "../util/check-options.ts";
 import { privateText } from "../util/logging.ts";
 import { isRefusal } from "../util/refusal.ts";
+import { runOfBackupNote } from "./backup-note.ts";
 import { commandFrom, describeThrown, errorLine, MARK, NOT_JSON, resultLine } from "./commands.ts";
 import { observed, readable } from "./commands.ts";
 import { outlineOf, upgraded, type CommandInfo, type Version } from "./definition.ts";
@@ -77,6 +78,7 @@ export class CommandRunner implements Runner {
 
   begin(payload: Uint8Array, place: RunPlace): Run {
     if (hasMark(payload, MARK.start)) return unchanged(payload);
+    if (hasMark(payload, MARK.backup)) return runOfBackupNote(payload);
     this.#land(place.term);
     const text = bufferOf(payload).toString();
     const [sender = "", ...lines] = text.split(MARK.parsed);
@@ -170,6 +172,8 @@ export class CommandRunner implements Runner {
       if (!(error instanceof RangeError)) throw error;
       const text = `the changes of the command have more than ${MAX_PATCH_BYTES} bytes`;
       const result = errorLine("RAFT_TOO_LARGE", "rejected", text);
+      for (const [name = "", own] of results.map((line) => line.split("\t", 2)))
+        if (own !== undefined && isSuccess(own)) this.#machine.activity.onLateError(name);
       return {
         count,
         patch: undefined,
@@ -189,6 +193,7 @@ export class CommandRunner implements Runner {
     if (run === undefined)
       return `?\t${errorLine("RAFT_VERSION_MISMATCH", "rejected", machine.lacks(name))}`;
     const earlier = subjects.length;
+    const startedAt = machine.activity.isObserved ? this.#now : undefined;
     let result: string;
     try {
       result = recordNotifications(subjects, () =>
@@ -198,6 +203,7 @@ export class CommandRunner implements Runner {
       result = this.#onException(name, error);
     }
     if (!isSuccess(result)) subjects.length = earlier;
+    machine.activity.onCall(name, result, startedAt === undefined ? 0 : this.#now - startedAt);
     return `${name}\t${result}`;
   }
 

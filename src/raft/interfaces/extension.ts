@@ -6,6 +6,7 @@
 import type { LogIndex, NodeId, Term } from "../core/types.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
+import type { DefinitionStatus } from "./members.ts";
 import type { StateFiles } from "./state-files.ts";
 import type { AppliedCommand, LeaderTask, LedCluster, StateMachine } from "./state-machine.ts";
 import type { WatermarkFile } from "./storage.ts";
@@ -216,6 +217,7 @@ export interface Supervised {
   onTurn(now: number): void;
   /** Whether the state machine waits for an operator. `Announcer.waitingFor` says why. */
   readonly needsOperator: boolean;
+  readonly status: DefinitionStatus;
   /** Returns whether the leader of this term must append no commands until its next decision. */
   holdsCommands(term: Term): boolean;
   /** A snapshot should soon replace the log up to this index, because later code may be unable to apply it. */

@@ -59,3 +59,22 @@ export interface MembersChanged {
   readonly index: LogIndex;
   readonly members: readonly MemberStatus[];
 }
+
+/** A command of a definition that has failed in the last five minutes, or its `whileLeading`. A `Refusal` is no failure. */
+export interface RecentFailure {
+  readonly name: string;
+  /** Number of its failures since it last went five minutes without one. */
+  readonly count: number;
+  /** Time in milliseconds since its last failure. */
+  readonly agoMs: number;
+  /** The code and the message of the last error. It can contain data of the state. */
+  readonly message: string;
+}
+
+/** The part of a status that only a member with a definition has. */
+export interface DefinitionStatus {
+  /** The active version, or 0 while the member does not know it. */
+  readonly version: number;
+  /** Up to ten failures, the latest first. Only the leader lists them. */
+  readonly failures: readonly RecentFailure[];
+}

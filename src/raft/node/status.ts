@@ -8,7 +8,7 @@ import { has, isVoter } from "../core/membership.ts";
 import { configurationOf, type RaftState, type StepDown } from "../core/state.ts";
 import type { RaftStatus } from "../core/status.ts";
 import type { LeaderHint } from "../errors.ts";
-import type { MemberStatus } from "../interfaces/members.ts";
+import type { DefinitionStatus, MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import type { AnyDriver } from "./driver.ts";
@@ -46,6 +46,8 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
   readonly waitingFor: string | undefined;
   /** Whether a member with a definition needs an operator: it cannot switch to the next version, or an exception of 0.4.0 is not confirmed. */
   readonly needsOperator?: boolean | undefined;
+  /** Only a member with a definition has this. */
+  readonly definition?: DefinitionStatus | undefined;
   /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
   readonly progress?: string | undefined;
   /** Number of further voters that can fail before the cluster stops. Only the leader knows it. */
@@ -113,6 +115,7 @@ export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
       discovery?.remark ??
       (isOutside(driver.raft.state) ? outside : undefined),
     needsOperator: driver.supervisor?.needsOperator,
+    definition: driver.supervisor?.status,
     progress: driver.progress,
     failureTolerance: failureToleranceOf(driver.raft.state),
     leaderHint: driver.leaderHint,

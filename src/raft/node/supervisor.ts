@@ -9,6 +9,7 @@ import type { Leadership } from "../core/state.ts";
 import type { Term } from "../core/types.ts";
 import type { RaftError } from "../errors.ts";
 import type { Run, Runner, Supervised } from "../interfaces/extension.ts";
+import type { DefinitionStatus } from "../interfaces/members.ts";
 import type { Members } from "../cluster/peer-addresses.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Settings } from "./options.ts";
@@ -75,6 +76,10 @@ export class Supervisor<Result> {
 
   get needsOperator(): boolean {
     return this.#machine.needsOperator;
+  }
+
+  get status(): DefinitionStatus {
+    return this.#machine.status;
   }
 
   /** Makes the next decision due, because another member has sent news. */

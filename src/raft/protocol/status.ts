@@ -1,7 +1,7 @@
 /** The status of a node as clients see it, and its encoding. It is sent as a map, so later versions can add fields. */
 
 import type { LogIndex, Role, Term, TermRun } from "../core/types.ts";
-import type { MemberStatus } from "../interfaces/members.ts";
+import type { DefinitionStatus, MemberStatus } from "../interfaces/members.ts";
 import { SPACE_LEVELS, type DiskUsage, type SpaceLevel } from "../interfaces/storage.ts";
 import { anyText, arrayOf, namedFields, natural, pack, unpackChecked } from "../codec/rules.ts";
 import { verificationRule } from "../codec/verification.ts";
@@ -12,7 +12,7 @@ import { leaderHintRule } from "./responses.ts";
 
 /**
  * The status of a node at the time of the request, according to the node itself. A client with the application role gets no diagnostics:
- * `version`, `waitingFor`, `needsOperator`, `progress`, `disk`, `space`, `verification` and `remark` are `undefined`, `traffic` is 0, and `members` only have their `id`,
+ * `version`, `waitingFor`, `needsOperator`, `definition`, `progress`, `disk`, `space`, `verification` and `remark` are `undefined`, `traffic` is 0, and `members` only have their `id`,
  * `address` and `learner`.
  */
 export interface RemoteStatus {
@@ -50,6 +50,8 @@ export interface RemoteStatus {
   readonly waitingFor: string | undefined;
   /** Whether a member with a definition needs an operator: it cannot switch to the next version, or an exception of 0.4.0 is not confirmed. */
   readonly needsOperator?: boolean | undefined;
+  /** Only a member with a definition has this. */
+  readonly definition?: DefinitionStatus | undefined;
   /** Says how far this member is while it receives or restores a snapshot, and how long that will take. */
   readonly progress?: string | undefined;
   /** Number of further voters that can fail before the cluster stops. Only the leader knows it. */
@@ -121,6 +123,14 @@ const statusRule = namedFields({
   members: membersRule,
   waitingFor: optional(anyText),
   needsOperator: optional(trueOrFalse),
+  definition: optional(
+    namedFields({
+      version: natural,
+      failures: arrayOf(
+        namedFields({ name: anyText, count: natural, agoMs: natural, message: anyText }),
+      ),
+    }),
+  ),
   progress: optional(anyText),
   failureTolerance: optional(natural),
   traffic: namedFields({ writes: natural, writeMs: wholeMs, reads: natural, readMs: wholeMs }),

@@ -29,6 +29,7 @@ import { orReject } from "../util/promises.ts";
 import { randomHex } from "../util/random.ts";
 import { Scope } from "../util/scope.ts";
 import type { StateReadOptions } from "./options.ts";
+import { ReadMeter } from "./read-meter.ts";
 import { Watch, Watches, type Select } from "./watches.ts";
 
 /** Time in milliseconds between two attempts of a read while there is no leader. */
@@ -49,12 +50,14 @@ export class MemberCalls {
   /** Log index of the last command of this process that has its result. */
   acknowledged: LogIndex = 0;
   readonly #client: RaftClient;
+  readonly #reads: ReadMeter;
   #askedFor: LogIndex = 0;
 
   constructor(node: RaftNode, calls: Calls) {
     this.node = node;
     this.calls = calls;
     this.#client = new RaftClient(calls);
+    this.#reads = new ReadMeter(node.id, calls.settings.clock);
   }
 
   readonly propose = async (command: Uint8Array, options?: CallOptions): Promise<unknown> => {
@@ -71,13 +74,14 @@ export class MemberCalls {
       const { settings } = this.calls;
       const { signal, timeoutMs = settings.timeoutMs } = options ?? {};
       const { consistency = settings.consistency } = options ?? {};
-      return this.retried({ signal, timeoutMs }, (scope) => {
+      const answer = this.retried({ signal, timeoutMs }, (scope) => {
         if (consistency !== "local" || node.state.lastApplied >= acknowledged)
           return this.ask(query, consistency, scope);
         return this.untilApplied(acknowledged, scope).then(() =>
           this.ask(query, consistency, scope),
         );
       });
+      return this.#reads.measure(answer);
     });
 
   /** Resolves when this member has applied an entry that a caller knows to be committed. */

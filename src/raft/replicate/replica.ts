@@ -33,6 +33,9 @@ type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "wh
 /** After its `timeoutMs`, `close` checks every `LOOK_MS` for a storage call that has run for `STUCK_MS`, and then stops waiting. */
 const [STUCK_MS, LOOK_MS] = [500, 20];
 
+/** As with `quorate node`, this tells a supervisor that a restart cannot help. */
+const REMOVED_EXIT_CODE = 4;
+
 /** @internal */
 export async function startReplica(options: Options) {
   const settings = settingsOf(options);
@@ -143,12 +146,17 @@ function linkOf(node: RaftNode, transport: Transport, served: StateMachineWithCl
 function replicaOf(node: RaftNode, client: Calls, watch: StorageWatch, stop: () => Promise<void>) {
   let stopped: Promise<void> | undefined;
   let isClosing = false;
-  node.onFailure = (failure) => void client.close(stoppedBy(failure));
+  const isUnheard = (): boolean => !isClosing && node.listenerCount("error") === 1;
+  node.onFailure = (failure) => {
+    // A removal is no crash, and the node has logged it. Exit at once, because a call that fails next could print a stack trace.
+    if (failure.code === "RAFT_REMOVED" && isUnheard()) process.exit(REMOVED_EXIT_CODE);
+    void client.close(stoppedBy(failure));
+  };
   node.once("stopped", () => void client.close());
   // A failure normally ends the process, so that it is restarted. Not so if files were deleted: the process holds their last copy open.
   const fatal = () => (node.hasLostFiles ? undefined : node.failure);
   node.on("error", (error) => {
-    if (fatal() && !isClosing && node.listenerCount("error") === 1) throw error;
+    if (fatal() && isUnheard()) throw error;
   });
   const paths = { "/healthz": () => liveness(fatal()?.code), "/readyz": readiness(() => node) };
   const close = async (options?: Pick<CallOptions, "timeoutMs">): Promise<void> => {

@@ -21,7 +21,7 @@ import type { ReplicateOptions, StateReadOptions } from "./options.ts";
 export interface Replica<Command, Result> extends AsyncDisposable {
   /** The member itself, with its status and its events. */
   readonly node: Omit<RaftNode, "propose" | "read">;
-  /** Listens for the error that stops the member, like `node.on`. Without a listener, it ends the process, unless the member holds deleted files. */
+  /** Listens for the error that stops the member, like `node.on`. Without a listener, it ends the process, unless the member holds deleted files. A removed member exits with code 4. */
   on(this: void, event: "error", listener: (error: RaftError) => void): void;
   /** Answers `GET /healthz` and `/readyz`. */
   readonly handler: HealthHandler;

@@ -9,6 +9,16 @@ import type { LogIndex, Role, Term } from "../core/types.ts";
 /** The number of answered writes and reads, and the time in milliseconds for which all of them have waited. */
 type Traffic = Readonly<Record<"writes" | "writeMs" | "reads" | "readMs", number>>;
 
+/** The running totals of a command or a query. `ms` is the time for which its code has run. */
+export interface CallCount extends Record<"calls" | "errors" | "conflicts" | "ms", number> {
+  readonly kind: "command" | "query";
+  /** The name of its module or its definition. */
+  readonly module: string;
+  readonly name: string;
+  /** Only a definition counts its refusals. They are then no part of `errors`. */
+  refusals?: number;
+}
+
 /** The events by the name of their channel. `member` is the name of the member that reports the event. */
 export interface MonitoringEvents {
   /** The role or the term of a member has changed. An election begins when a member becomes a candidate. */
@@ -39,6 +49,29 @@ export interface MonitoringEvents {
     readonly clients: number;
     /** Number of requests that have failed, by error code. Clients repeat most of them. */
     readonly errors: Readonly<Record<string, number>>;
+  };
+  /** Published when reads of `replicate` have ended. They are no part of `quorate:requests`. All numbers are running totals. */
+  readonly "quorate:reads": Pick<Traffic, "reads" | "readMs"> & {
+    readonly member: string;
+    /** Number of reads that have failed, by error code. */
+    readonly errors: Readonly<Record<string, number>>;
+  };
+  /** Published when a member of the store begins a turn of commands or queries. It keeps updating the same `counts`. */
+  readonly "quorate:calls": {
+    readonly member: string;
+    readonly counts: readonly Readonly<CallCount>[];
+  };
+  /** Published in each turn of a member with a definition, and when it has applied entries. It keeps updating the same `counts`. */
+  readonly "quorate:definition": {
+    readonly member: string;
+    readonly name: string;
+    /** The active version, or 0 while the member does not know it. */
+    readonly version: number;
+    /** Size of the state as a snapshot, when it was last measured. */
+    readonly stateBytes: number | undefined;
+    /** Time of the last backup in milliseconds since 1970, or 0 if there was none. */
+    readonly backupAt: number;
+    readonly counts: readonly Readonly<CallCount>[];
   };
   /** A member has closed a connection because its handshake has failed, for example with a wrong secret. */
   readonly "quorate:refusal": { readonly member: string };
@@ -106,6 +139,9 @@ export interface EventChannel<Name extends keyof MonitoringEvents> {
 export const roleChannel: EventChannel<"quorate:role"> = channel("quorate:role");
 export const turnChannel: EventChannel<"quorate:turn"> = channel("quorate:turn");
 export const requestsChannel: EventChannel<"quorate:requests"> = channel("quorate:requests");
+export const readsChannel: EventChannel<"quorate:reads"> = channel("quorate:reads");
+export const callsChannel: EventChannel<"quorate:calls"> = channel("quorate:calls");
+export const definitionChannel: EventChannel<"quorate:definition"> = channel("quorate:definition");
 export const refusalChannel: EventChannel<"quorate:refusal"> = channel("quorate:refusal");
 export const syncChannel: EventChannel<"quorate:sync"> = channel("quorate:sync");
 export const diskChannel: EventChannel<"quorate:disk"> = channel("quorate:disk");

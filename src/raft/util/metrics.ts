@@ -178,6 +178,10 @@ export class Metrics {
   readonly #labels = new Map<string, Labels>();
   /** The latest request totals of each member. They change often, so only `text()` converts them to metrics. */
   readonly #traffic = new Map<string, MonitoringEvents["quorate:requests"]>();
+  readonly #reads = new Map<string, MonitoringEvents["quorate:reads"]>();
+  readonly #calls = new Map<string, MonitoringEvents["quorate:calls"]>();
+  /** The latest event of each definition, by its name and then by its member. */
+  readonly #definitions = new Map<string, Map<string, MonitoringEvents["quorate:definition"]>>();
   readonly #listeners: Listeners = {
     "quorate:role": ({ member, role }) => {
       if (role === "candidate") this.#started.add({ member });
@@ -202,6 +206,10 @@ export class Metrics {
       this.#applied.set(labels, lastApplied);
     },
     "quorate:requests": (event) => this.#traffic.set(event.member, event),
+    "quorate:reads": (event) => this.#reads.set(event.member, event),
+    "quorate:calls": (event) => this.#calls.set(event.member, event),
+    "quorate:definition": (event) =>
+      this.#definitions.getOrInsertComputed(event.name, () => new Map()).set(event.member, event),
     "quorate:refusal": ({ member }) => this.#refusals.add({ member }),
     "quorate:sync": ({ member, durationMs, bytes }) => {
       const labels = this.#labelsOf(member);
@@ -238,17 +246,11 @@ export class Metrics {
 
   /** Returns all metrics in the text format of Prometheus. */
   text(): string {
-    for (const [member, { clients, errors, ...totals }] of this.#traffic) {
-      this.#clients.set({ member }, clients);
-      for (const type of ["write", "read"] as const) {
-        this.#requests.set({ member, type }, totals[`${type}s`]);
-        this.#requestTime.set({ member, type }, totals[`${type}Ms`] / 1000);
-      }
-      for (const [code, count] of Object.entries(errors)) this.#errors.set({ member, code }, count);
-    }
+    this.#convertTraffic();
     const help = "Times that a limit of a queue, batch or cache was reached in this thread.";
     const limits = new Metric("counter", "quorate_limits_reached_total", help);
     for (const [limit, count] of limitsReached) limits.set({ limit }, count);
+    const definitions = [...this.#definitions.values()].flatMap((all) => [...all.values()]);
     return [
       ...processMetrics(),
       limits,
@@ -285,12 +287,28 @@ export class Metrics {
       this.#certificateEnd,
       this.#retries,
       this.#disconnects,
+      ...callMetrics([...this.#calls.values(), ...definitions]),
+      ...definitionMetrics(definitions),
     ].join("");
   }
 
   /** Stops counting. */
   stop(): void {
     for (const [name, listener] of this.#entries) unsubscribe(name, listener);
+  }
+
+  #convertTraffic(): void {
+    for (const member of new Set([...this.#traffic.keys(), ...this.#reads.keys()])) {
+      const [served, own] = [this.#traffic.get(member), this.#reads.get(member)];
+      const { clients = 0, writes = 0, writeMs = 0, reads = 0, readMs = 0 } = served ?? {};
+      this.#clients.set({ member }, clients);
+      this.#requests.set({ member, type: "write" }, writes);
+      this.#requests.set({ member, type: "read" }, reads + (own?.reads ?? 0));
+      this.#requestTime.set({ member, type: "write" }, writeMs / 1000);
+      this.#requestTime.set({ member, type: "read" }, (readMs + (own?.readMs ?? 0)) / 1000);
+      for (const code of Object.keys({ ...served?.errors, ...own?.errors }))
+        this.#errors.set({ member, code }, (served?.errors[code] ?? 0) + (own?.errors[code] ?? 0));
+    }
   }
 
   #labelsOf(member: string): Labels {
@@ -403,6 +421,45 @@ function textOf(labels: Labels): string {
 
 function escaped(value: string): string {
   return value.replaceAll("\\", "\\\\").replaceAll('"', '\\"').replaceAll("\n", "\\n");
+}
+
+const CALL_METRICS = [
+  ["calls", "quorate_calls_total", "Calls of a command or a query that the member has run."],
+  ["errors", "quorate_call_errors_total", "Calls that have run and failed."],
+  ["refusals", "quorate_call_refusals_total", "Calls that a definition has refused."],
+  ["conflicts", "quorate_call_conflicts_total", "Runs whose rows another write has changed."],
+  ["ms", "quorate_call_seconds_total", "Time for which the code of the calls has run."],
+] as const;
+
+function callMetrics(events: readonly MonitoringEvents["quorate:calls"][]): readonly Metric[] {
+  return CALL_METRICS.map(([field, title, help]) => {
+    const metric = new Metric("counter", title, help);
+    for (const { member, counts } of events)
+      for (const { kind, module, name, [field]: value } of counts)
+        if (value !== undefined)
+          metric.add({ member, kind, module, name }, field === "ms" ? value / 1000 : value);
+    return metric;
+  });
+}
+
+/** Returns nothing without a definition, because the store has a metric for its backups, too. */
+function definitionMetrics(events: readonly MonitoringEvents["quorate:definition"][]): Metric[] {
+  if (events.length === 0) return [];
+  const active = new Metric(
+    "gauge",
+    "quorate_active_version",
+    "The active version of a definition.",
+  );
+  const size = new Metric("gauge", "quorate_state_bytes", "Size of the state as a snapshot.");
+  const help = "Time of the last backup, in seconds since 1970. 0 if there was none.";
+  const backup = new Metric("gauge", "quorate_backup_timestamp_seconds", help);
+  for (const event of events.filter((each) => each.version > 0)) {
+    const labels = { member: event.member, module: event.name };
+    active.set(labels, event.version);
+    size.set(labels, event.stateBytes);
+    backup.set(labels, event.backupAt / 1000);
+  }
+  return [active, size, backup];
 }
 
 function processMetrics(): readonly Metric[] {

@@ -2,7 +2,6 @@
 
 import { Metric, Metrics as RaftMetrics, onEvent } from "../../raft/util/metrics.ts";
 import type { JobEvent } from "../client/jobs/attempt.ts";
-import type { CallCount } from "../protocol/events.ts";
 import { invalidRows } from "../protocol/rows.ts";
 
 export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";
@@ -17,14 +16,7 @@ declare module "../../raft/util/diagnostics-channels.ts" {
   }
 }
 
-const CALL_METRICS = [
-  ["calls", "quorate_calls_total", "Calls of a command or a query that the member has run."],
-  ["errors", "quorate_call_errors_total", "Calls that have run and failed."],
-  ["conflicts", "quorate_call_conflicts_total", "Runs whose rows another write has changed."],
-  ["ms", "quorate_call_seconds_total", "Time for which the code of the calls has run."],
-] as const;
-
-/** `Metrics` of `quorate/raft`, which here also counts the calls of modules, invalid rows and the events of two-phase commit. */
+/** `Metrics` of `quorate/raft`, which here also counts invalid rows and the events of two-phase commit. */
 export const Metrics: typeof RaftMetrics = class extends RaftMetrics {
   readonly #invalid = new Metric(
     "counter",
@@ -37,15 +29,13 @@ export const Metrics: typeof RaftMetrics = class extends RaftMetrics {
     "Changes that the recovery of two-phase commit in this process has ended or had to leave, and failed calls.",
   );
   readonly #earlierReads = invalidRows.reads;
-  readonly #calls = new Map<string, readonly CallCount[]>();
   readonly #stops = [
-    onEvent("quorate:calls", ({ member, counts }) => this.#calls.set(member, counts)),
     onEvent("quorate:two-phase", ({ name, type }) => this.#twoPhase.add({ name, type })),
   ];
 
   override text(): string {
     this.#invalid.set({}, invalidRows.reads - this.#earlierReads);
-    return [super.text(), ...callMetrics(this.#calls), this.#invalid, this.#twoPhase].join("");
+    return [super.text(), this.#invalid, this.#twoPhase].join("");
   }
 
   override stop(): void {
@@ -54,13 +44,3 @@ export const Metrics: typeof RaftMetrics = class extends RaftMetrics {
   }
 };
 export type Metrics = RaftMetrics;
-
-function callMetrics(calls: ReadonlyMap<string, readonly CallCount[]>): readonly Metric[] {
-  return CALL_METRICS.map(([field, title, help]) => {
-    const metric = new Metric("counter", title, help);
-    for (const [member, counts] of calls)
-      for (const { kind, module, name, [field]: value } of counts)
-        metric.set({ member, kind, module, name }, field === "ms" ? value / 1000 : value);
-    return metric;
-  });
-}

@@ -3,20 +3,10 @@
 import { channel } from "node:diagnostics_channel";
 import type { EventChannel } from "../../raft/util/diagnostics-channels.ts";
 
-/** The running totals of a command or a query of a module. `ms` is the time for which its code has run. */
-export interface CallCount extends Record<"calls" | "errors" | "conflicts" | "ms", number> {
-  readonly kind: "command" | "query";
-  readonly module: string;
-  readonly name: string;
-}
+export { callsChannel, type CallCount } from "../../raft/util/diagnostics-channels.ts";
 
 declare module "../../raft/util/diagnostics-channels.ts" {
   interface MonitoringEvents {
-    /** Published when a member of the store begins a turn of commands or queries. It keeps updating the same `counts`. */
-    readonly "quorate:calls": {
-      readonly member: string;
-      readonly counts: readonly Readonly<CallCount>[];
-    };
     /**
      * An event of a two-phase commit. `"committed"` and `"aborted"`: recovery has finished a change in a participant. `"failed"`: a call made by
      * recovery or by `run` has failed. In each round, recovery also reports the changes that it must leave prepared. `"unknown-participant"`: this
@@ -35,5 +25,4 @@ declare module "../../raft/util/diagnostics-channels.ts" {
   }
 }
 
-export const callsChannel: EventChannel<"quorate:calls"> = channel("quorate:calls");
 export const twoPhaseChannel: EventChannel<"quorate:two-phase"> = channel("quorate:two-phase");

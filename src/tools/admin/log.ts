@@ -7,6 +7,7 @@ import type { Configuration, Entry } from "../../raft/core/types.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../store/protocol/commands.ts";
 import { decodeSessionCommand } from "../../raft/codec/sessions.ts";
+import { summaryOfRun } from "../../raft/definition/run-summary.ts";
 import { LogInspection, type Damage } from "../../raft/storage/log/inspection.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
 import { isObject } from "../../raft/util/check-options.ts";
@@ -63,7 +64,7 @@ export interface LogVerdict {
 
 /**
  * Reads the stored state and a range of log entries from the folder of a `fileStorage`, leaving out damaged records. Commands of the
- * key-value store are decoded. Rejects with `RAFT_DATA_IN_USE` while the member runs, and with `RAFT_FORMAT_VERSION` if another version has
+ * key-value store are decoded, and those of a definition are counted by name. Rejects with `RAFT_DATA_IN_USE` while the member runs, and with `RAFT_FORMAT_VERSION` if another version has
  * written the log.
  */
 export function readLog(path: string, { from, limit }: LogRange): Promise<LogContent> {
@@ -155,7 +156,8 @@ function describeCommand(
     return { type: "close-session", content: { session: session.sessionId } };
   const bytes = session?.payload ?? payload;
   const command = isStore ? decodeCommand(bytes, FORMAT_VERSION) : undefined;
-  if (command === undefined) return { type: "command", content: { bytes: plain(bytes) } };
+  if (command === undefined)
+    return { type: "command", content: { ...summaryOfRun(bytes), bytes: plain(bytes) } };
   const { type, ...fields } = command;
   return { type, content: plain(fields) as DescribedEntry["content"] };
 }

@@ -35,6 +35,8 @@ export const STANDARD = "-";
 /** A client for each address to ask. */
 type Clients = ReadonlyMap<string, MemberClient>;
 
+type CaptureFlags = ClientFlags & { readonly withoutLeader?: true };
+
 /** A backup that was written. */
 export interface Saved extends Pick<CapturedState, "stateMachine" | "clusterUid" | "index"> {
   readonly createdAt: number;
@@ -47,12 +49,24 @@ export interface Saved extends Pick<CapturedState, "stateMachine" | "clusterUid"
  * Writes the state of a cluster to a file or to the standard output. Replaces an existing file only if `force` is set. Calls `makeRoom` before
  * it writes.
  */
-export async function saveState(
-  flags: ClientFlags & { readonly withoutLeader?: true },
+export function saveState(
+  flags: CaptureFlags,
   path: string,
   force = false,
   makeRoom?: (clusterUid: string) => Promise<void>,
 ): Promise<Saved> {
+  return withCapture(flags, path, async (captured) => {
+    await makeRoom?.(captured.clusterUid);
+    return await write(captured, path, force);
+  });
+}
+
+/** Calls `use` with the state of a cluster, which a member sends while `use` reads it. `path` is the place to which `use` writes. */
+export async function withCapture<Value>(
+  flags: CaptureFlags,
+  path: string,
+  use: (captured: CapturedState) => Promise<Value>,
+): Promise<Value> {
   const { endpoints, timeoutMs, credentials } = clientSettings(flags);
   const clients: MemberClient[] = [];
   const clientAt = (address: string): MemberClient => {
@@ -75,8 +89,7 @@ export async function saveState(
       const captured = flags.withoutLeader
         ? await rescueRunning(new Map([...(await others()), ...given]))
         : await captureAt([() => given, others]);
-      await makeRoom?.(captured.clusterUid);
-      return await write(captured, path, force);
+      return await use(captured);
     } catch (error) {
       if (!stop.aborted) throw error;
       printError("The backup was interrupted.");

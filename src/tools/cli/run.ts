@@ -87,6 +87,10 @@ export const COMMANDS: Readonly<
     "replace a member's wrong state with a copy from the others",
     async () => (await import("./commands/verify.ts")).repair,
   ],
+  state: [
+    "print the state of replicate, or a part of it, from a cluster or a backup",
+    async () => (await import("./commands/state.ts")).state,
+  ],
   log: [
     "show the log of a stopped member, and check it for damage",
     async () => (await import("./commands/log.ts")).log,
@@ -119,7 +123,7 @@ export const PROGRAMS: Readonly<Record<string, string>> = {
 const GROUPS: Readonly<Record<string, string>> = {
   "Try Raft:": "start playground sim bench",
   "Operate a cluster:":
-    "secret token bootstrap status dashboard members verify repair backup log report",
+    "secret token bootstrap status dashboard members verify repair backup state log report",
   "Use the store:": "node http kv tables locks jobs schedules two-phase release export import",
 };
 

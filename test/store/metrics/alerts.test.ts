@@ -27,8 +27,8 @@ const panels = matchesOf(textOf("deploy/grafana.json"), /"expr": (".*?[^\\]")/g)
   String(JSON.parse(query)).replaceAll("$__rate_interval", "5m"),
 );
 
-/** A member has values of these only with certificates, after a day, after an error, or with two-phase commit. */
-const RARE = /certificate|states_equal|verification|request_errors|two_phase/;
+/** A member has values of these only with certificates, after a day, after an error, with two-phase commit, or with `replicate`. */
+const RARE = /certificate|states_equal|verification|request_errors|two_phase|call_/;
 
 /** For each alert: series as `promtool` writes them, by minute. With the first value it must fire in time, and with the second never. */
 const CASES: Readonly<
@@ -60,6 +60,11 @@ const CASES: Readonly<
   ClockWrong: { clock_offset_seconds: ["-2", "0"], clocks_agree: ["1"] },
   StatesDiffer: { states_equal: ["0", "1"] },
   NeedsOperator: { needs_operator: ["1", "0"] },
+  CommandFails: {
+    'call_errors_total{name="book"}': ["0+1", "5"],
+    'call_refusals_total{name="book"}': ["0+9"],
+    'call_errors_total{name="of the store"}': ["0+1"],
+  },
   NotVerified: { verification_timestamp_seconds: ["-180000", "0"] },
   NoBackup: { backup_timestamp_seconds: ["-94000", "0"] },
   CertificateExpires: { certificate_expiry_timestamp_seconds: ["600000", "700000"] },

@@ -117,7 +117,10 @@ export class CommandReplay {
     } finally {
       this.#state.thawRoot();
     }
-    const [refuses, before] = [isRefusal(readable(returned)), this.watermark?.outcomeOf(entry, index)];
+    const [refuses, before] = [
+      isRefusal(readable(returned)),
+      this.watermark?.outcomeOf(entry, index),
+    ];
     if (refuses && before === "success")
       throw needsFormerBuild(`this code refuses command ${index} (${name}), which has succeeded`);
     if (!refuses && before === "refusal")
@@ -139,6 +142,11 @@ export class CommandReplay {
     const isOwn = wasShown === false && header.leader.id === this.#machine.state.host?.id;
     const problem = `this code throws at command ${index} (${name}) ${privateText("RAFT_APPLY_FAILED", message)}`;
     this.failure ??= { problem, wasShown, tookIn: isOwn ? header.leader.term : undefined };
+    this.#machine.failures.add(
+      name,
+      errorLine("RAFT_APPLY_FAILED", "unknown", message),
+      entry.time,
+    );
     return message;
   }
 

@@ -4,14 +4,14 @@ import { bufferOf } from "../../definition/entries.ts";
 import { Views } from "../../definition/draft/views.ts";
 import { nextTurn, SLICE_MS } from "../../definition/held-state.ts";
 import type { Machine } from "../../definition/machine.ts";
-import { isRaftError, messageOf, rejection } from "../../errors.ts";
+import { isRaftError, messageOf, rejection, type RaftError } from "../../errors.ts";
 import type { MachineHost } from "../../interfaces/extension.ts";
 import type { AppliedCommand } from "../../interfaces/state-machine.ts";
 import type { StateRecord } from "../../interfaces/verification.ts";
 import { privateText } from "../../util/logging.ts";
 import { CommandReplay, needsFormerBuild } from "./command-replay.ts";
 import { NO_EXCEPTIONS, type OldHeader } from "./command-replay.ts";
-import { isConversion, pieceOf } from "./conversion.ts";
+import { conversionOf, isConversion, pieceOf } from "./conversion.ts";
 import { OLD_FORMAT, peeked } from "./old-snapshots.ts";
 import { OldState } from "./old-state.ts";
 import { UNNAMED_SNAPSHOT } from "./unnamed-formats.ts";
@@ -82,10 +82,18 @@ export class EarlierFormats {
     if (this.isActive && !this.isUnconfirmed) for await (const _ of this.snapshot());
   }
 
+  /** Converts a state that was restored outside of a cluster, as its leader would. Rejects like `snapshot`. */
+  async convert(place: Omit<AppliedCommand, "payload">): Promise<void> {
+    if (!this.isActive) return;
+    const chunks = await Array.fromAsync(this.snapshot());
+    await this.apply(conversionOf(chunks, 2 ** 20).map((payload) => ({ ...place, payload })));
+  }
+
   async restore(given: AsyncIterable<Uint8Array>): Promise<void> {
     const machine = this.#machine;
     const [start, chunks] = await peeked(given);
     if ([OLD_FORMAT, UNNAMED_SNAPSHOT].some((format) => start.startsWith(`["${format}",`))) {
+      if (!machine.hasCode && !start.startsWith(`["${OLD_FORMAT}",`)) throw needsCode();
       let header = machine.header;
       const value = await this.#state.read(chunks, (line) => {
         header = (JSON.parse(this.#unnamed.currentLine(line)) as [string, OldHeader])[1];
@@ -105,6 +113,7 @@ export class EarlierFormats {
 
   async #applyOld(entries: readonly AppliedCommand[]): Promise<string[]> {
     const machine = this.#machine;
+    if (!machine.hasCode) throw needsCode();
     const clock = machine.state.host?.clock;
     const results: string[] = [];
     let since = clock?.now() ?? 0;
@@ -182,6 +191,12 @@ class BareViews {
   forget(): void {
     this.#root = undefined;
   }
+}
+
+function needsCode(): RaftError {
+  const text =
+    "the backup has data of an earlier quorate that only your code can read: name the file of your definition with --definition";
+  return rejection("RAFT_INVALID_OPTION", text);
 }
 
 export function isOldDecision(entry: Pick<AppliedCommand, "payload"> | undefined): boolean {

@@ -13,6 +13,7 @@ import type { Coordinator, Notice, Report } from "../../definition/coordinator.t
 import { unchanged } from "../../definition/runner.ts";
 import type { Announcer, LedMember, LedMembers, MachineHost } from "../../interfaces/extension.ts";
 import type { Run, Runner, RunPlace, Supervised } from "../../interfaces/extension.ts";
+import type { DefinitionStatus } from "../../interfaces/members.ts";
 import type { LedCluster } from "../../interfaces/state-machine.ts";
 import { needsFormerBuild, type Decision, type Exceptions } from "./command-replay.ts";
 import { CONVERSION, conversionOf, isConversion } from "./conversion.ts";
@@ -88,6 +89,10 @@ export class MixedCluster implements Supervised, Announcer, Runner {
     return (
       this.#coordinator.needsOperator || (this.#hasFailure && this.#notice.asksAt !== undefined)
     );
+  }
+
+  get status(): DefinitionStatus {
+    return this.#coordinator.status;
   }
 
   /** A member whose start completes the upgrade is ready only after the conversion, so that its first commands are atomic. */

@@ -4,7 +4,7 @@ import { existsSync, readdirSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { Command } from "commander";
 import { checkBackup, describeBackup, readBackup } from "../../admin/index.ts";
-import { TcpClientLink } from "../../../raft/client/index.ts";
+import { MemberClient, TcpClientLink } from "../../../raft/client/index.ts";
 import { messageOf } from "../../../raft/errors.ts";
 import { connect, STORE_NAME } from "../../../index.ts";
 import {
@@ -20,6 +20,7 @@ import {
 import { saveFolders, saveState, STANDARD, withBackup, type Saved } from "../backups.ts";
 import { UsageError } from "../failures.ts";
 import { counted, print, printError } from "../terminal.ts";
+import { recordBackup } from "../../../raft/replicate/backups.ts";
 import { rm } from "../../../raft/util/folders.ts";
 
 /** Matches the names of the files that `--keep` writes. Sorting them by name also sorts them by time. */
@@ -34,7 +35,7 @@ export function backup(command: Command): void {
     .description(
       `Writes the state of a running cluster to a file: every write that was acknowledged before, and none of them in part. The
 cluster continues to work. The file gets its name when it is complete. The timeout applies to each part of the state, not to
-the whole command. Afterwards, the key _backup of the store has the time of the backup, for the metrics.
+the whole command. Afterwards, the store or the members of a definition record the time of the backup, for the metrics.
 
 If the majority is lost, save what is left: with --without-leader from members that still run, or with --data from stopped ones.
 The command takes the member with the most recent log, and changes no member. Writes that only lost members had are missing,
@@ -138,7 +139,10 @@ async function save(given: string, flags: SaveFlags): Promise<void> {
     report(
       `Left ${counted(foreign, "foreign file")}: backups of other clusters, or unreadable ones.`,
     );
-  if (saved.stateMachine === STORE_NAME) await recordTime(flags, saved.createdAt);
+  // A failure, such as a full disk, does not affect the backup.
+  await recordTime(flags, saved).catch((error: unknown) => {
+    printError(`The metrics do not show this backup: ${messageOf(error)}`);
+  });
 }
 
 /** Returns the paths of the files that are named like a finished or a killed backup, newest first. */
@@ -169,12 +173,24 @@ async function ownOf(
   return own;
 }
 
-/** Records the time of the backup in the store, for the metrics. A failure, such as a full disk, does not affect the backup. */
-async function recordTime(flags: ClientFlags, createdAt: number): Promise<void> {
+/** Records the time of the backup in the cluster, for the metrics. A user's own `StateMachine` has no command for that. */
+async function recordTime(flags: ClientFlags, { stateMachine, createdAt }: Saved): Promise<void> {
   const { credentials, ...options } = clientSettings(flags);
-  const db = connect({ ...options, link: new TcpClientLink(credentials) });
-  await db.put("_backup", createdAt).catch((error: unknown) => {
-    printError(`The metrics do not show this backup: ${messageOf(error)}`);
-  });
-  await db.close();
+  if (stateMachine === STORE_NAME) {
+    const db = connect({ ...options, link: new TcpClientLink(credentials) });
+    await db.put("_backup", createdAt).finally(() => db.close());
+    return;
+  }
+  // One answer is enough, and a silent member must not delay it.
+  const members = options.endpoints.map((endpoint) =>
+    MemberClient.connect(endpoint, {
+      timeoutMs: options.timeoutMs,
+      link: new TcpClientLink(credentials),
+    }),
+  );
+  const { definition } = await Promise.any(members.map((member) => member.status())).finally(() =>
+    Promise.all(members.map((member) => member.close())),
+  );
+  if (definition === undefined) return;
+  await recordBackup({ ...options, stateMachine, link: new TcpClientLink(credentials) }, createdAt);
 }

@@ -23,7 +23,7 @@ export function log(command: Command): void {
   command
     .description(
       `Prints the term, the vote, the members, the snapshot and the last entries in the data folder of a stopped member. Commands
-of the key-value store are decoded. Nothing in the folder is changed. If the log is damaged, everything that is intact is printed,
+of the key-value store are decoded, and those of a definition are counted by name. Nothing in the folder is changed. If the log is damaged, everything that is intact is printed,
 and the exit code is 1.`,
     )
     .argument("<DIR>", "data folder of the member")

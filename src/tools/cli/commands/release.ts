@@ -5,13 +5,15 @@ import { setTimeout as delay } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import type { Command } from "commander";
 import { connect, type Client, type ReleaseInfo } from "../../../index.ts";
+import { checkUpgrade } from "../../../raft/replicate/upgrade-check.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { loadModules } from "../../../store/embed/member.ts";
 import { gistOf } from "../../../store/util/findings.ts";
-import { checkRelease, describeRollout, steerRelease } from "../../admin/index.ts";
+import { checkRelease, describeRollout, readBackup, steerRelease } from "../../admin/index.ts";
 import { asClient } from "../arguments.ts";
-import { withBackup } from "../backups.ts";
+import { withBackup, withInput } from "../backups.ts";
 import { call, type Answer } from "../call.ts";
+import { definitionOption, loadDefinition } from "../definitions.ts";
 import { Exit, UsageError } from "../failures.ts";
 import { print, tableWithHeadings } from "../terminal.ts";
 
@@ -33,24 +35,14 @@ migrations and indexes. Only the active release runs commands.`,
     .command("check")
     .summary("check your code against a backup, as in CI")
     .description(
-      `Runs the check of a starting instance on all rows of a backup. It needs no cluster. The exit code is 1 if it finds a
-problem, also an old one.`,
+      `With --modules, runs the check of a starting instance on all rows of a backup of the store. With --definition, checks that
+a definition of replicate can start on the state of a backup, and runs its upgrade on that state. It needs no cluster, and changes
+no file. The exit code is 1 if it finds a problem, also an old one.`,
     )
-    .requiredOption("--modules <FILE>", "JavaScript file that exports results of defineModule")
+    .option("--modules <FILE>", "JavaScript file that exports results of defineModule")
+    .addOption(definitionOption().conflicts("modules"))
     .requiredOption("--backup <FILE>", 'result of "quorate backup"')
-    .action(async ({ modules, backup }) => {
-      const code = (await loadModules(pathToFileURL(resolve(modules)).href)) ?? [];
-      const found = await withBackup(backup, (path) => checkRelease(path, code));
-      const lines = [
-        ...found.hints.map((text) => `Note: ${text}`),
-        ...found.problems.map((text) => `Problem: ${text}`),
-      ];
-      if (found.problems.length === 0) lines.push("The code fits all rows of the backup.");
-      print(
-        parent.opts().json ? JSON.stringify(found) : lines.map((line) => visible(line)).join("\n"),
-      );
-      if (found.problems.length > 0) throw new Exit(1);
-    });
+    .action((flags) => check(flags, parent.opts().json));
   for (const [action, summary] of [
     ["accept", "accept the findings that hold instances now, except a missing migration"],
     ["promote", "activate a release that half of the instances have, as in blue-green"],
@@ -60,6 +52,40 @@ problem, also an old one.`,
       .description(summary)
       .argument("[ID]", "the release, if several are possible")
       .action((id) => run((client) => steer(client, action, id)));
+}
+
+interface CheckFlags {
+  readonly modules?: string;
+  readonly definition?: string;
+  readonly backup: string;
+}
+
+async function check(flags: CheckFlags, isJson = false): Promise<void> {
+  const found = await findingsOf(flags);
+  const lines = [
+    ...found.hints.map((text) => `Note: ${text}`),
+    ...found.problems.map((text) => `Problem: ${text}`),
+  ];
+  if (found.problems.length === 0)
+    lines.push(
+      `The code fits ${flags.modules === undefined ? "the state" : "all rows"} of the backup.`,
+    );
+  // The problem of a definition can have a stack trace.
+  const kept = flags.modules === undefined ? "\n" : "";
+  print(isJson ? JSON.stringify(found) : lines.map((line) => visible(line, kept)).join("\n"));
+  if (found.problems.length > 0) throw new Exit(1);
+}
+
+async function findingsOf({ modules, definition, backup }: CheckFlags) {
+  if (definition !== undefined)
+    return await withInput(backup, async (path) => {
+      const saved = await readBackup(path);
+      return await checkUpgrade(await loadDefinition(definition, saved.stateMachine), saved);
+    });
+  if (modules === undefined)
+    throw new UsageError("release check needs --modules or --definition", "release check");
+  const code = (await loadModules(pathToFileURL(resolve(modules)).href)) ?? [];
+  return await withBackup(backup, (path) => checkRelease(path, code));
 }
 
 async function list(client: Client): Promise<Answer> {

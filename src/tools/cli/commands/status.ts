@@ -26,7 +26,7 @@ import {
 } from "../arguments.ts";
 import type { ClientFlags, ClientSettings } from "../arguments.ts";
 import { describeFailure, Exit, withCause } from "../failures.ts";
-import { durationOf, print, printError, styled, table } from "../terminal.ts";
+import { counted, durationOf, print, printError, styled, table } from "../terminal.ts";
 import { isQuarantined, remarksOnCheck } from "./verify.ts";
 
 /**
@@ -57,7 +57,8 @@ entry that it has applied, the range of its log, its last snapshot, how much of 
 If a member does not answer at its own address, an endpoint passes the question on. A further line appears if transactions of two-phase
 commit have been waiting for a participant for 5 seconds, and one has the result of the last comparison of the states. The exit code is 1 if no endpoint
 responds, or, without --ready, if a member needs an operator: it is in quarantine, answers no clients after an exception, cannot save its
-state, or waits for a dead member before the next version.`,
+state, or waits for a dead member before the next version. It is also 1 if a command of a definition has failed in the last five
+minutes, and a line names that command.`,
     )
     .option(
       "--ready [ID]",
@@ -89,9 +90,20 @@ async function show(flags: ClientFlags & { readonly ready?: string | true }): Pr
 
 /** Whether a member needs an operator. One that was just repaired does not: the last check still names it, but it waits for nothing. */
 function needsOperator(reply: Report): boolean {
+  if (failuresIn(reply).length > 0) return true;
   if ("error" in reply || reply.status.waitingFor === undefined) return false;
   const { id, verification } = reply.status;
   return reply.status.needsOperator === true || isQuarantined(id, verification);
+}
+
+/** Returns a line for each command of a definition that has failed recently. */
+function failuresIn(reply: Report): readonly string[] {
+  const failures = "status" in reply ? reply.status.definition?.failures : undefined;
+  return (failures ?? []).map(({ name, count, agoMs, message }) =>
+    visible(
+      `${name} has failed ${counted(count, "time")}, last ${durationOf(agoMs)} ago: ${message}`,
+    ),
+  );
 }
 
 /** Waits for `RaftNode.ready` of a member. Returns the reason if that takes too long. */
@@ -342,6 +354,9 @@ function toText(reports: readonly Report[]): string {
     );
   if (members.length > 0 && members.every((each) => each.role !== "leader" && knowsNoLeader(each)))
     statusRemarks.push("No member leads. To see why: quorate members");
+  // Several endpoints can lead to the leader.
+  const failures = reports.map(failuresIn).find((own) => own.length > 0) ?? [];
+  decorated.push(...failures.map((line) => styled("red", line)));
   return [...decorated, ...remarks, ...statusRemarks, ...remarksOnCheck(check)].join("\n");
 }
 
