@@ -131,7 +131,7 @@ test("state and restoreBackup apply the log in the backup of a stopped member", 
   // A plain `close` would save a snapshot.
   await member.node.stop({ signal: AbortSignal.abort() });
   await member.close();
-  await quorate("backup", file, "--data", data);
+  await quorate("backup", file, "--copies", "--data", data);
   expect((await describeBackup(file)).logBytes).toBeGreaterThan(0);
   const machine = jsonState(seats);
 
@@ -163,9 +163,9 @@ test("state reads a backup of 0.4.0, and asks for the definition if its log has 
   const file = join(await temporaryFolder(), "backup");
   await quorate("backup", file, "--copies", "--data", await copyOf("0.4.0", "folder-killed"));
   const fenceIn = async (path: string) => {
-    const machine = jsonState(second);
+    const machine = jsonState({ ...second, query: ({ fence }) => fence });
     await restoreBackup(machine, await readBackup(path));
-    return shown((machine.query() as { fence: number }).fence);
+    return shown(machine.query());
   };
 
   expect((await quorate("state", "fence", "--backup", OLD_BACKUP)).stdout).toBe(
