@@ -32,7 +32,10 @@ const root = fileURLToPath(new URL("../..", import.meta.url));
 const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const machines = guideText("state-machine", "raft-clients", "test-state-machine", "state-on-disk");
-const jobs = guideText("jobs", "repeated-jobs", "failed-jobs", "topics", "cron");
+const jobs = guideText("jobs", "cron");
+const ownParts = guideText("storage-and-transport").split(/^## /m);
+const ownStorage = ownParts.find((section) => section.startsWith("Keep the log")) ?? "";
+const ownTransport = ownParts.find((section) => section.startsWith("Connect the members")) ?? "";
 const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
@@ -67,7 +70,7 @@ const programsIn = (text: string): readonly string[] =>
 
 /** Returns the first program in the guides of the store and its jobs that contains `text`. */
 function storeProgram(text: string): string {
-  const store = guideText("keys", "tables", "locks");
+  const store = guideText("keys", "modules", "locks");
   const program = programsIn(store + jobs).find((each) => each.includes(text));
   if (program === undefined) throw new Error(`no documented program contains ${text}`);
   return program;
@@ -181,7 +184,7 @@ test("the example of the core lets a server that was cut off catch up from a sna
 });
 
 test("the guide's Unix sockets work again after a kill @slow", async () => {
-  const [, program = ""] = /```ts\n([^]*?)```/.exec(textOf("docs/guides/own-transport.md")) ?? [];
+  const [, program = ""] = /```ts\n([^]*?)```/.exec(ownTransport) ?? [];
   const [folder, script] = [workingFolder(), "dist/unix-sockets.ts"];
   onTestFinished(() => rmSync(join(root, script)));
   writeFileSync(
@@ -207,23 +210,25 @@ test("the example runs a cluster through WebSockets @slow", async () => {
 });
 
 test.each([
-  ["own-storage", "5\n"],
-  ["own-transport", "5\n"],
-  ["core", "a applies 42\nb applies 42\nc applies 42\na restarts with 3 entries\n"],
-])("the program of the guide %s prints its result @slow", async (name, output) => {
-  const [, code = ""] =
-    /```ts\n([^]*?)```/.exec(readFileSync(join(root, `docs/guides/${name}.md`), "utf8")) ?? [];
+  ["storage", ownStorage, "5\n"],
+  ["transport", ownTransport, "5\n"],
+  [
+    "core",
+    guideText("core"),
+    "a applies 42\nb applies 42\nc applies 42\na restarts with 3 entries\n",
+  ],
+])("the documented program for the %s prints its result @slow", async (_, guide, output) => {
+  const [, code = ""] = /```ts\n([^]*?)```/.exec(guide) ?? [];
 
   expect(await outputInFolder(code)).toBe(output);
 });
 
 test.each([
-  ["own-storage", "export default myStorage;"],
-  ["own-transport", ""],
+  ["storage", ownStorage, "export default myStorage;"],
+  ["transport", ownTransport, ""],
 ])(
-  "the code of the guide %s passes the suite as the guide says @nightly",
-  async (name, exported) => {
-    const guide = readFileSync(join(root, `docs/guides/${name}.md`), "utf8");
+  "the documented %s passes the suite as the guide says @nightly",
+  async (_, guide, exported) => {
     const [program = "", suite = ""] = Array.from(
       guide.matchAll(/```ts\n([^]*?)```/g),
       ([, code]) => code,
@@ -366,8 +371,8 @@ test("the documented workflow ships and books each paid order once, and cancels 
 });
 
 test("the documented ranges of an index return the rows that their comments name @slow", async () => {
-  const guide = guideText("indexes");
-  const [module, calls = ""] = programsIn(guide);
+  const guide = guideText("modules");
+  const [module, calls = ""] = programsIn(guide).filter((program) => program.includes("byCity"));
   const program = `${module}
     import { testCluster } from "quorate/testing";
     const db = await testCluster({ modules: [people] });
@@ -376,7 +381,7 @@ test("the documented ranges of an index return the rows that their comments name
     await db.close();`;
 
   expect(await simulationOf(program, 1)).toBe(
-    guide.match(/(?<=^await users.*\/\/ ).*\n/gm)?.join(""),
+    guide.match(/(?<=^await users\.byCity.*\/\/ ).*\n/gm)?.join(""),
   );
 });
 
@@ -738,7 +743,7 @@ test("the table of errors lists all error codes", () => {
 });
 
 test("the functions and tests in the Figure 2 table exist", () => {
-  const map = textOf("docs/contributing/paper.md");
+  const map = textOf("docs/contributing/development.md");
   const rows = map
     .slice(map.indexOf("| Figure 2 |"), map.indexOf("Beyond Figure 2:"))
     .split("\n")

@@ -60,7 +60,7 @@ test.each([
   ["refuses an accepted one", { add: () => new Refusal("NO") }, "which has succeeded"],
 ])("a new release that %s stops the start", async (_, commands, cause) => {
   const { first, second } = archives(Refusal);
-  const all = { ...first.commands, ...commands };
+  const all = { ...first.commands, ...(commands as object) };
   const wrong = { ...second, commands: all, previous: { ...first, commands: all } };
   const data = await copyOf("0.4.0", "folder-killed");
 
