@@ -116,11 +116,14 @@ function withRefusals(subject: Subject): Subject {
     throw new Error("it must export stateMachine and the function workload");
   if (setUp !== undefined && typeof setUp !== "function")
     throw new Error("its export setUp must be a function");
-  const unlessRefusal = (error: unknown) => (isRefusal(error) ? undefined : Promise.reject(error));
   return {
     ...subject,
     workload: (client) => Promise.resolve(workload(client)).catch(unlessRefusal),
   };
+}
+
+function unlessRefusal(error: unknown): void {
+  if (!isRefusal(error)) throw error;
 }
 
 async function serve({

@@ -199,6 +199,7 @@ const status: Required<RemoteStatus> = {
   members: [member],
   waitingFor: "a reason",
   needsOperator: true,
+  definition: { version: 2, failures: [{ name: "add", count: 3, agoMs: 4, message: "a bug" }] },
   failureTolerance: 1,
   traffic: { writes: 1, writeMs: 2, reads: 3, readMs: 4 },
   disk: { usedBytes: 5, freeBytes: 6, reserveBytes: 8, availableBytes: -9 },

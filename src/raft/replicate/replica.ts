@@ -33,7 +33,7 @@ type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "wh
 /** After its `timeoutMs`, `close` checks every `LOOK_MS` for a storage call that has run for `STUCK_MS`, and then stops waiting. */
 const [STUCK_MS, LOOK_MS] = [500, 20];
 
-/** As with `quorate node`, this tells a supervisor that a restart cannot help. */
+/** Tells a supervisor that a restart cannot help, as with `quorate node`. */
 const REMOVED_EXIT_CODE = 4;
 
 /** @internal */

@@ -54,7 +54,8 @@ export async function checkUpgrade(
 async function upgrade(defined: DefinedMachine, { index: last, term, time }: CapturedState) {
   const index = Math.max(last, defined.machine.header.changedAt) + 1;
   const place = { index, term, time, maxBytes: BOUNDS.partBytes };
-  const run = (defined.extension?.runner as Runner).begin(Buffer.from(MARK.upgrade), place);
+  const { runner } = defined.extension as { runner: Runner };
+  const run = runner.begin(Buffer.from(MARK.upgrade), place);
   const entries = run.step() ?? [];
   run.end(undefined);
   await defined.apply(entries.map((payload) => ({ index, term, time, payload })));

@@ -44,7 +44,8 @@ const V1 = `export const v1 = { name: "seats", initial: { owners: new Map(), sol
 
 async function started(options: ReplicateOptions = {}) {
   const [folder, address] = [await temporaryFolder(), `127.0.0.1:${await freePorts()}`];
-  const place = { data: join(folder, "data"), peers: { n1: address }, ...QUIET, ...options };
+  const data = join(folder, "data");
+  const place = { data, peers: { n1: address }, ...QUIET, ...options };
   const start = async () => {
     const own = await replicate({ ...seats, ...place });
     onTestFinished(() => own.close());
@@ -55,7 +56,7 @@ async function started(options: ReplicateOptions = {}) {
   for (const seat of ["A1", "B.2"]) await member.propose("book", seat);
   const ask = (...args: string[]) =>
     quorate(...args, "--endpoints", address, "--timeout", `${LONG_TIMEOUT_MS}`);
-  return { member, start, ask, address, folder, data: place.data, file: join(folder, "backup") };
+  return { member, start, ask, address, data, file: join(folder, "backup") };
 }
 
 async function fileWith(content: string): Promise<string> {
