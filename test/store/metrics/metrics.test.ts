@@ -115,7 +115,10 @@ test("the metrics of members show elections, proposals, writes and snapshots", a
     "quorate_index_conflicts",
   ];
   const ofTwoPhase = ["quorate_two_phase_unfinished", "quorate_two_phase_oldest_timestamp_seconds"];
-  expect(new Set(documented)).toEqual(new Set([...names, ...ofQueues, ...ofTwoPhase, ...ofLeader]));
+  const ofDefinitions = ["quorate_active_version", "quorate_state_bytes"];
+  expect(new Set(documented)).toEqual(
+    new Set([...names, ...ofDefinitions, ...ofQueues, ...ofTwoPhase, ...ofLeader]),
+  );
 });
 
 /** Runs the documented program that contains `text`. Returns its exports. */
