@@ -4,7 +4,7 @@ import { durableTables } from "../../../src/raft/tables/durable.ts";
 import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { Application, ApplicationMember } from "../cluster/application.ts";
 import { ChecksumChecks } from "./checks.ts";
-import { checksumMachine, jsonChecksumMachine, usesJson } from "./machine.ts";
+import { checksumMachine } from "./machine.ts";
 import { metadataMachine, usesMetadata } from "./metadata-machine.ts";
 import { DirectWorkload, type DirectCall } from "./workload.ts";
 import type { ExtendedCluster, ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
@@ -17,7 +17,6 @@ export const raftApplication: Application<DirectCall> = {
     const hasReleases = schedule.platform?.accident === "bad-release" && schedule.seed % 2 === 0;
     const memberOf = (stateMachine: ApplicationMember["stateMachine"]) =>
       hasReleases ? withRelease(stateMachine, scheduler) : { stateMachine };
-    if (usesJson(schedule)) return memberOf(jsonChecksumMachine());
     const machine = checksumMachine(
       store === undefined ? memoryTables() : durableTables(store, clock, limits),
     );
@@ -25,8 +24,7 @@ export const raftApplication: Application<DirectCall> = {
   },
   isRecoverable: true,
   workload: (world) => new DirectWorkload(world),
-  checks: (ghost, schedule) =>
-    new ChecksumChecks(ghost, usesJson(schedule), usesMetadata(schedule)),
+  checks: (ghost, schedule) => new ChecksumChecks(ghost, usesMetadata(schedule)),
 };
 
 /** Instances that start together have one release. The leader asks for a voter with the newest one, as the store does for a canary. */

@@ -9,7 +9,7 @@ import { memoryTables } from "../../../src/raft/tables/memory.ts";
 import type { ApplicationChecks, AppliedBatch } from "../safety/application-checks.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
-import { applyTo, checksumIn, checksumMachine, jsonChecksumMachine, numberIn } from "./machine.ts";
+import { applyTo, checksumIn, checksumMachine, numberIn } from "./machine.ts";
 import type { Records } from "./machine.ts";
 import { withoutSessions } from "./metadata-machine.ts";
 import type { DirectCall } from "./workload.ts";
@@ -26,7 +26,6 @@ const EMPTY: State = { records: new Map(), index: 0 };
 export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   readonly duplicates = 0;
   readonly #ghost: Ghost;
-  readonly #usesJson: boolean;
   readonly #usesMetadata: boolean;
   /** The states by log index. */
   readonly #states: State[] = [EMPTY];
@@ -38,9 +37,8 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
   /** The value of `#seen` at the start of each open call. */
   readonly #open = new Map<DirectCall, LogIndex>();
 
-  constructor(ghost: Ghost, usesJson: boolean, usesMetadata = false) {
+  constructor(ghost: Ghost, usesMetadata = false) {
     this.#usesMetadata = usesMetadata;
-    this.#usesJson = usesJson;
     this.#ghost = ghost;
   }
 
@@ -80,7 +78,7 @@ export class ChecksumChecks implements ApplicationChecks<DirectCall> {
     chunks: readonly Uint8Array[],
   ): Promise<void> {
     const expected = this.#stateAt(index)?.records;
-    const machine = this.#usesJson ? jsonChecksumMachine() : checksumMachine(memoryTables());
+    const machine = checksumMachine(memoryTables());
     await machine.restore(
       inTurn(this.#usesMetadata ? await withoutSessions(inTurn(chunks)) : chunks),
     );

@@ -3,12 +3,7 @@
  * It also keeps the last large commands, so that some snapshots have several chunks.
  */
 
-import { lineOf, MARK, resultFrom } from "../../../src/raft/definition/commands.ts";
-import { jsonState } from "../../../src/raft/definition/json-state.ts";
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
-import type { Schedule } from "../schedule/schedule.ts";
-import { Rng } from "../util/random.ts";
-import { wrapped } from "../cluster/wrapped-machine.ts";
 import { digestOf } from "../util/rolling-hash.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
@@ -48,56 +43,6 @@ export function checksumMachine(tables: Tables): ChecksumMachine {
       return records;
     },
   };
-}
-
-/** Whether the members of a run use `jsonChecksumMachine`. */
-export function usesJson({ seed, stateOnDisk }: Schedule): boolean {
-  return stateOnDisk === undefined && new Rng(seed, "json state").chance(125_000);
-}
-
-/** Like `checksumMachine`, but built on `jsonState`. Like many first programs, it returns parts of its state without copying them. */
-export function jsonChecksumMachine(): ChecksumMachine {
-  const empty: Record<string, string> = {};
-  const machine = jsonState({
-    name: "test",
-    initial: { head: { checksum: 0 }, records: empty },
-    commands: {
-      add({ head, records }, command: string) {
-        const table = {
-          get: (key: string) => (records[key] === undefined ? undefined : bytesFrom(records[key])),
-          set: (key: string, value: Uint8Array) => (records[key] = textFrom(value)),
-        };
-        head.checksum = applyTo(table, bytesFrom(command));
-        return head;
-      },
-    },
-  });
-  const state = () => machine.query();
-  return {
-    ...wrapped(machine as unknown as ChecksumMachine),
-    // These checks expect only commands in the log. The profile `definitions` has the decisions of the leader, too.
-    extension: undefined,
-    apply(commands) {
-      const encoded = commands.map((each) => ({
-        ...each,
-        payload: Buffer.from(MARK.parsed + lineOf("add", textFrom(each.payload))),
-      }));
-      return (machine.apply(encoded) as unknown as string[]).map(
-        (line) => (resultFrom(line) as { checksum: number }).checksum,
-      );
-    },
-    query: () => state().head.checksum,
-    contents: async () =>
-      new Map(Object.entries(state().records).map(([key, text]) => [key, bytesFrom(text)])),
-  };
-}
-
-function textFrom(bytes: Uint8Array): string {
-  return Buffer.from(bytes).toString("hex");
-}
-
-function bytesFrom(text: string): Uint8Array {
-  return Buffer.from(text, "hex");
 }
 
 /** Applies a command and returns the new checksum. */

@@ -82,15 +82,17 @@ export function canBeSimulated(path: string): boolean {
 /** The functions that the seeds need not call, by reason. Each entry is `FILE: NAME, NAME;`. The name `*` is a file that no seed loads. */
 const NOT_CALLED: Readonly<Record<string, string>> = {
   "only runs after a broken invariant": `
-    raft/core/assert: InvariantViolation, unreachable; store/state/store: broadcast;`,
+    raft/core/assert: InvariantViolation, unreachable; store/state/store: broadcast;
+    raft/definition/draft/diff: cannotHappen; raft/definition/machine: #onMisfit; raft/node/supervisor: compare;`,
   "only checks options, or reports a wrong option or installation": `
-    raft/core/options: format; raft/definition/definition: previous; raft/errors: cannotLoad; raft/node/node: close;
+    raft/core/options: format; raft/definition/definition: commandsRule, previous; raft/errors: cannotLoad; raft/node/node: close;
     raft/node/options: nameIn; raft/storage/checks: alreadyOpened; store/protocol/cron-fields: problemWith;
     store/protocol/indexes: tooManyValues;`,
   "only gives types, or completes an interface": `
     raft/client/member-client: close; raft/definition/definition: defineState; store/member/state-machine: apply;`,
   "only the model checker, `simulate`, tests or users of `quorate/core` call it": `
-    raft/core/log: storedStateOf; raft/core/raft: clone; raft/core/state: clone; raft/definition/json-state: version;
+    raft/core/log: storedStateOf; raft/core/raft: clone; raft/core/state: clone; raft/definition/json-state: jsonState, version;
+    raft/definition/draft/copier: copy; raft/definition/draft/views: set, delete, clear, refuse;
     raft/node/node: submit; raft/node/snapshots/taker: get size; raft/util/scope: renew;`,
   "only HTTP, metrics, Keyv, session libraries or the command line call it": `
     raft/node/events: get #name, #publishTurn; raft/tables/records: recordsInSnapshot; raft/util/logging: publicText;
@@ -113,12 +115,19 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/tables/durable: format, isEmpty, storageId, betweenBatches, onDamage, #moveIn, startsIn, catchUp, pathOf;
     raft/tables/durable: keyOf, findDamage; raft/tables/load-when-open: findDamage;
     store/member/modules/caller-queries: #onSlowRead;`,
+  "only the replay of the commands of 0.4.0 calls it": `
+    raft/node/supervisor: savedIndex;`,
   "needs real time": `
     raft/interfaces/clock: setTimer, defer, soon; store/member/modules/time-limit: wasIdle, runWithTimeLimit;`,
   "no generator yet: queries that scan, are slow, run twice, or fail in the caller": `
     raft/node/reads: withoutWaiting; store/client/in-process-reads: has, range, scan;
     store/client/nearby-queries: #readAsUsual, readIndex; store/member/modules/query-runner: ask, scan;
     store/member/modules/time-limit: checkAsync, error; store/protocol/indexes: scan;`,
+  "no generator yet: these uses of drafts and views, and waiting queries of a definition": `
+    raft/definition/draft/collections: get size, has, getOrInsert, getOrInsertComputed, values, forEach, entries, value, set;
+    raft/definition/draft/contents: get size, clear; raft/definition/draft/handles: fail, get size, values;
+    raft/definition/draft/overlays: get size; raft/definition/draft/proxies: setPrototypeOf;
+    raft/definition/draft/views: get size, has, values; raft/interfaces/waiting: get isOver, add, notify;`,
   "no generator yet: a cluster from a backup or from older copies of the data": `
     raft/client/known-cluster: onOtherTimeline; raft/client/member-client: bootstrap, upload;
     raft/cluster/bootstrap: withBackup; raft/cluster/discovery/discovery: #bootstrapFrom, #stage, #untilFilled;
