@@ -527,7 +527,7 @@ interface Position {
   readonly version: number;
 }
 
-/** What the callers had seen when a write began. */
+/** The newest position that any caller had seen when a write began. */
 interface Before extends Position {
   readonly number: number;
 }

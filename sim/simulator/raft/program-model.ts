@@ -11,7 +11,7 @@ import { copied } from "./edits.ts";
 import { copyOfState, countOf, describeState, EXPIRY, paddingOf, parsed, read } from "./program.ts";
 import type { Input, Name, Program } from "./program.ts";
 
-/** What a leader has passed to a command or to `upgrade`. */
+/** The arguments that a leader has passed to a command or to `upgrade`. */
 export interface Note {
   readonly who: string;
   readonly info: CommandInfo;
