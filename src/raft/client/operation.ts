@@ -23,7 +23,7 @@ import { onAbort } from "../util/scope.ts";
 import { RaftError, type RaftErrorCode } from "../errors.ts";
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { ClientSession } from "./session.ts";
-import type { ExactQuery } from "../protocol/exact-query.ts";
+import type { ExactQuery } from "../codec/exact-query.ts";
 import { encodeQuery, type ReadType } from "../protocol/requests.ts";
 import { QUEUE_TIMEOUT_PART, type QueueTimeout } from "../util/load-shedding.ts";
 

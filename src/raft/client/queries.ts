@@ -6,7 +6,7 @@ import { codeOf, rejection } from "../errors.ts";
 import type { Answered } from "../interfaces/results.ts";
 import { decode, malformed } from "../codec/msgpack.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
-import { digestOf, exactQuery } from "../protocol/exact-query.ts";
+import { digestOf, exactQuery } from "../codec/exact-query.ts";
 import { encodeQuery } from "../protocol/requests.ts";
 import { Scope } from "../util/scope.ts";
 import type { Calls } from "./calls.ts";

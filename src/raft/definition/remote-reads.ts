@@ -2,7 +2,7 @@
 
 import { rejection } from "../errors.ts";
 import { Wait } from "../interfaces/waiting.ts";
-import { digestOf, type ExactQuery } from "../protocol/exact-query.ts";
+import { digestOf, type ExactQuery } from "../codec/exact-query.ts";
 import { onAbort } from "../util/scope.ts";
 import { describeThrown } from "./commands.ts";
 import type { Machine } from "./machine.ts";

@@ -4,7 +4,7 @@
  */
 
 import type { LogIndex, NodeId, Term } from "../core/types.ts";
-import type { ExactQuery } from "../protocol/exact-query.ts";
+import type { ExactQuery } from "../codec/exact-query.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { DefinitionStatus } from "./members.ts";

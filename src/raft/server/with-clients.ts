@@ -4,7 +4,7 @@ import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { checkAnswer, encodeImmutable, encodeResult } from "../protocol/encoded-result.ts";
-import { isExactQuery } from "../protocol/exact-query.ts";
+import { isExactQuery } from "../codec/exact-query.ts";
 import { packSessionResult, payloadIn, withLimits } from "../codec/sessions.ts";
 import type { SessionLimits, SessionResult } from "../codec/sessions.ts";
 import { BOUNDS, type Bounds } from "../util/bounds.ts";
