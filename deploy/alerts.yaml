@@ -150,7 +150,7 @@ groups:
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: 'An instance of the release {{ $labels.release }} does not say ready. "quorate release" says why.'
+          summary: 'An instance of the release {{ $labels.release }} does not become ready. "quorate release" says why.'
           guide: docs/guides/releases.md
       - alert: QuorateMigrationFailed
         expr: quorate_migration_failed_rows > 0

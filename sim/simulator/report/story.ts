@@ -129,12 +129,10 @@ class StoryBuilder {
         return this.#onDeliver(event);
       case "fault":
         return this.#onFault(event);
-      case "operator":
-        return this.#add(
-          event,
-          event.isCall ? "client" : "fault",
-          `on ${idOf(event.node)}, ${event.text}`,
-        );
+      case "operator": {
+        const kind = event.isCall ? "client" : "fault";
+        return this.#add(event, kind, `on ${idOf(event.node)}, ${event.text}`);
+      }
       case "damage":
         return this.#add(event, "fault", damageText(event.node, event));
       case "fault-end":

@@ -2,7 +2,7 @@
 
 import { rejection } from "../errors.ts";
 import { Wait } from "../interfaces/waiting.ts";
-import { digestOf, type ExactQuery } from "../codec/exact-query.ts";
+import { digestOf } from "../codec/exact-query.ts";
 import { onAbort } from "../util/scope.ts";
 import { describeThrown } from "./commands.ts";
 import type { Machine } from "./machine.ts";
@@ -22,7 +22,7 @@ export class RemoteReads {
   }
 
   /** Implements `Extension.exactQueries`. */
-  queryFor([, text, seen]: ExactQuery, parse: (query: unknown) => unknown): unknown {
+  queryFor(text: string, seen: string | undefined, parse: (query: unknown) => unknown): unknown {
     let given: unknown;
     try {
       given = fromText(text, "new");

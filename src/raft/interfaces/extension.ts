@@ -4,7 +4,6 @@
  */
 
 import type { LogIndex, NodeId, Term } from "../core/types.ts";
-import type { ExactQuery } from "../codec/exact-query.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { DefinitionStatus } from "./members.ts";
@@ -59,7 +58,15 @@ export interface Extension<Result = unknown> {
   /** Returns what turns an `ExactQuery` into a query whose answer is a text. `parse` gets the client's query. `outer` is as above. */
   readonly exactQueries?: (outer: {
     readonly query: unknown;
-  }) => { queryFor(exact: ExactQuery, parse: (query: unknown) => unknown): unknown } | undefined;
+  }) =>
+    | {
+        queryFor(
+          text: string,
+          seen: string | undefined,
+          parse: (query: unknown) => unknown,
+        ): unknown;
+      }
+    | undefined;
   /** Returns how many writes a command contains. Default 1. Only metrics use it. It must not throw, whatever the bytes are. */
   readonly writesIn?: (payload: Uint8Array) => number;
   /**

@@ -144,7 +144,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     takesExactQueries: exact !== undefined,
     parseQuery(value: unknown) {
       if (exact !== undefined && isExactQuery(value))
-        return exact.queryFor(value, parseQuery) as Query;
+        return exact.queryFor(value[1], value[2], parseQuery) as Query;
       const query = parseQuery(value);
       return (
         checkingAnswer === undefined ? query : checkingAnswer(stateMachine, query, checkAnswer)

@@ -157,7 +157,7 @@ describe("a remote watch", () => {
     expect(notifier.count("a")).toBe(0);
   });
 
-  test("is refused by the members of a class", async () => {
+  test("the members of a class refuse it", async () => {
     const cluster = Cluster.prepare({ size: 1 });
     await cluster.boot("n1", undefined, withClients(new Journal(), { clock: cluster.clock }));
     const client = RaftClient.connect(cluster.clientOptions());
@@ -184,11 +184,11 @@ describe("a large input", () => {
     expect(() => jsonCommand("put", ["a", value])).toThrow(expect.objectContaining(refusal));
   });
 
-  test("with one object in a trillion places is refused @slow", () => {
+  test("one object in a trillion places is refused @slow", () => {
     expect(() => jsonCommand("put", doubled)).toThrow("the input has more than");
   });
 
-  test("is refused while unfinished ones fill an eighth of the heap, and small ones go on @slow", async () => {
+  test("another one is refused while unfinished ones fill an eighth of the heap, and small ones go on @slow", async () => {
     const { at, settle } = await start();
     const stop = new AbortController();
     const propose = (value: string) =>

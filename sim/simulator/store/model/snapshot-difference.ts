@@ -126,23 +126,27 @@ export async function differenceFrom(
       found.entries.set(key, entry);
 
   await dropOverdueWorkers(queues, model.store.jobs.budget.overdueLeases);
-  const expected = {
-    ...recordsOf(model.store, model.lastIndex),
-    ...jobRecordsOf(model.store.jobs),
-    pause: new Map(model.store.jobs.pause && [["all", model.store.jobs.pause]]),
-    schedules: model.store.schedules.records,
-    usedIds: new Map(
-      model.store.jobs.usedIds.all
-        .filter(({ freedBy }) => freedBy === undefined)
-        .map(({ queue, id, state, topic }) => [`${queue}\0${id}`, { state, topic }]),
-    ),
-  };
+  const expected = expectedRecordsOf(model);
   for (const name of Object.keys(expected) as (keyof typeof expected)[]) {
     const key = await differingKey(found[name], expected[name]);
     if (key !== undefined)
       return `differs from the log in the record ${JSON.stringify(key)} of the ${name}`;
   }
   return sessionDifference(model, await SessionTable.load(saved, model.limits));
+}
+
+function expectedRecordsOf({ store, lastIndex }: Model) {
+  return {
+    ...recordsOf(store, lastIndex),
+    ...jobRecordsOf(store.jobs),
+    pause: new Map(store.jobs.pause && [["all", store.jobs.pause]]),
+    schedules: store.schedules.records,
+    usedIds: new Map(
+      store.jobs.usedIds.all
+        .filter(({ freedBy }) => freedBy === undefined)
+        .map(({ queue, id, state, topic }) => [`${queue}\0${id}`, { state, topic }]),
+    ),
+  };
 }
 
 /** A queue drops its overdue workers only when it looks for a free one. */

@@ -3,6 +3,7 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
+import { withBareState } from "../../../../src/raft/definition/draft/views.ts";
 import { RaftClient, withClients } from "../../../../src/raft/client/index.ts";
 import { checkOf } from "../../../../src/tools/dashboard/members.ts";
 import { jsonCommand } from "../../../../src/raft/definition/commands.ts";
@@ -438,29 +439,22 @@ test("the metrics and the page get the result", async () => {
   });
 });
 
-test("jsonState takes part, and shows the field into which a command has written the time of its host", async () => {
-  const skews = new Map([
-    ["n1", 0],
-    ["n2", 1],
-    ["n3", 2],
-  ]);
+test("jsonState takes part, and shows the field that a read has changed", async () => {
   const cluster = await Cluster.start({
-    node: (id) => ({
+    node: () => ({
       stateMachine: jsonState({
         name: "unnamed",
         initial: { count: 0, seats: { A1: 0, B2: 0, C3: 0 } },
-        commands: {
-          book(state, seat: "A1" | "B2" | "C3") {
-            state.seats[seat] = seat === "B2" ? (skews.get(id) ?? 0) : 0;
-            return (state.count += 1);
-          },
-        },
+        commands: { book: (state) => (state.count += 1) },
       }) as unknown as Ledger,
     }),
   });
   const leader = await cluster.leader();
-  for (const seat of ["A1", "B2", "C3"])
-    await cluster.clock.settle(leader.propose(jsonCommand("book", seat)));
+  await cluster.clock.settle(leader.propose(jsonCommand("book")));
+  for (const [skew, id] of cluster.ids.entries()) {
+    const spoil = withBareState(({ seats }: { seats: { B2: number } }) => (seats.B2 = skew));
+    await cluster.clock.settle(cluster.node(id).read(spoil as never));
+  }
   const { outcome, members } = await cluster.clock.settle(leader.verify());
   expect(outcome).toBe("no-majority");
   expect(members[1]?.differences).toEqual([
