@@ -126,8 +126,6 @@ export class ReleaseCheck {
     const states = [found.state, wanted.state, wanted.otherwise ?? wanted.state];
     const [one, other, otherwise] = states as Record<string, unknown>[];
     const ofResult = contrast("the result", found.result, wanted.result);
-    // A row that gets a random id from `upgrade` would have got another one from the new command.
-    const isRandom = (part: unknown, again: unknown) => meaningOf(part) !== meaningOf(again);
     if (kindOf(wanted.state) !== "Object")
       return ofResult ?? (isRandom(other, otherwise) ? undefined : contrastOf("state", one, other));
     const [oldFields, { initial }] = [fieldsOf(this.#old.initial), this.#next];
@@ -219,4 +217,9 @@ function meaningOf(value: unknown): string {
     /-?\d+\.\d+(?:e-\d+)?/g,
     (digits) => `${Number(Number(digits).toFixed(6))}`,
   );
+}
+
+/** A row that gets a random id from `upgrade` would have got another one from the new command. */
+function isRandom(part: unknown, again: unknown): boolean {
+  return meaningOf(part) !== meaningOf(again);
 }

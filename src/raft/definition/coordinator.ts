@@ -235,8 +235,8 @@ export function reportsOf<Fields>({ all }: LedMembers): (LedMember & Partial<Fie
 
 function nextVersionOf(all: readonly Reporter[], version: number, leader: NodeId): Notice["next"] {
   const willing = all.filter(({ formatVersion = 0 }) => formatVersion >= version);
-  if (willing.length === 0) return undefined;
-  const model = willing.find(({ id }) => id === leader) ?? (willing[0] as Reporter);
+  const model = willing.find(({ id }) => id === leader) ?? willing[0];
+  if (model === undefined) return undefined;
   const reasons = all.flatMap(({ name, silentMs, formatVersion, failedUpgrade, next }) => {
     if (formatVersion === undefined || silentMs > UNREACHABLE_AFTER_MS)
       return `${name} (no response: start it, or remove it if it is lost)`;

@@ -271,10 +271,10 @@ test("a definition can be spread into its next version", () => {
     upgrade: (old) => ({ ...old, note: `${old.euros}` }),
   });
 
-  void (async () => {
+  const calls = async () => {
     const till = await replicate(third);
     expectTypeOf(await till.propose("set", 5)).toEqualTypeOf<number>();
-  });
+  };
   expect(third.previous).toBe(next);
 });
 
@@ -286,7 +286,7 @@ test("a remote client knows the query of a definition, and its answer", () => {
     query: ({ owners }, shard: number) => owners.get(shard),
   });
 
-  void (async () => {
+  const calls = async () => {
     await replicate(shards);
     await replicate({
       name: "a",
@@ -302,6 +302,6 @@ test("a remote client knows the query of a definition, and its answer", () => {
     await client.read("1");
     for await (const { answer } of RaftClient.connect<typeof v1>("").watch())
       expectTypeOf(answer).toEqualTypeOf<{ euros: number }>();
-  });
+  };
   expect(shards.query?.({ owners: new Map([[1, "ann"]]) }, 1)).toBe("ann");
 });

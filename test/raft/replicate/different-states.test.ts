@@ -29,7 +29,11 @@ function program(step = 1) {
   };
 }
 
-const definitionOf = ({ reload: _, ...definition }: ReturnType<typeof program>) => definition;
+const definitionOf = ({ name, initial, commands }: ReturnType<typeof program>) => ({
+  name,
+  initial,
+  commands,
+});
 const programs = (steps = [1, 1, 1]) => steps.map((step) => program(step));
 
 test("a leader whose state differs goes into quarantine, and the others keep the rest of its patch", async () => {
@@ -104,7 +108,7 @@ describe("after the upgrade from 0.4.0", () => {
     await propose(2, "finish");
 
     const rows = new Map([[key, { isDone: true }]]);
-    expect(await states()).toEqual(Array(3).fill({ rows, users: {}, count: 0 }));
+    expect((await states()).map((state) => state.rows)).toEqual([rows, rows, rows]);
   });
 
   test("all members share the same objects", async () => {

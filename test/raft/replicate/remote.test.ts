@@ -33,6 +33,8 @@ async function start(board: object = boardOf()) {
   return { ...members, client, put, next };
 }
 
+const repeat = (_: object, count: number) => Array<string>(count).fill("x".repeat(2 ** 20));
+
 describe("a remote read", () => {
   test("keeps each value of its query and its answer", async () => {
     const { client, settle } = await start();
@@ -50,7 +52,6 @@ describe("a remote read", () => {
   });
 
   test("fails alone if its query or its answer is too large", async () => {
-    const repeat = (_: object, count: number) => Array<string>(count).fill("x".repeat(2 ** 20));
     const { client, settle } = await start({ ...boardOf(), query: repeat });
 
     const query = settle(client.read(Array(2000).fill(undefined)));

@@ -85,6 +85,12 @@ describe("a command that throws", () => {
   });
 });
 
+const paying = (fee: number) => ({
+  name: "bank",
+  initial: { total: 500 },
+  commands: { pay: (state: { total: number }) => (state.total -= fee) },
+});
+
 describe("what was acknowledged", () => {
   type Orders = { orders: unknown[]; salt?: string };
   const shop = {
@@ -108,12 +114,6 @@ describe("what was acknowledged", () => {
     const first = await read(1);
     expect(first).toEqual({ orders: [order], salt: expect.any(String) });
     expect([await read(2), await read(3)]).toEqual([first, first]);
-  });
-
-  const paying = (fee: number) => ({
-    name: "bank",
-    initial: { total: 500 },
-    commands: { pay: (state: { total: number }) => (state.total -= fee) },
   });
 
   test("a fee that changes without a version leaves old payments alone, also after kills", async () => {

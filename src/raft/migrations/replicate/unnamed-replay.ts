@@ -43,7 +43,10 @@ export class UnnamedReplay {
     const { unnamed, version } = this.#header;
     const text = bufferOf(entry.payload).toString();
     if (unnamed === undefined && !(version === 0 && isUnnamedBegin(text))) return undefined;
-    if (text.startsWith('={"type":"lead"')) return void this.#end(entry);
+    if (text.startsWith('={"type":"lead"')) {
+      this.#end(entry);
+      return undefined;
+    }
     if (!text.startsWith("=")) return this.#applyCommands(text, entry);
     await this.#decide(text.slice(1), entry);
     return "";

@@ -19,7 +19,7 @@ const entry = fc.record({
   applied: fc.nat(2),
 });
 
-function check(numRuns: number): void {
+function check(numRuns: number): Promise<void> {
   const property = fc.property(fc.array(entry, { maxLength: 6 }), (entries) => {
     const [plain, state] = [initial(), initial()];
     const inFlight: { patch: Patch; expected: string }[] = [];
@@ -49,13 +49,13 @@ function check(numRuns: number): void {
     expect(dump(state)).toBe(dump(plain));
     expect(new Views().read(state, dump)).toBe(dump(plain));
   });
-  fc.assert(property, { seed, numRuns });
+  return fc.assert(property, { seed, numRuns });
 }
 
-test("random commands give the results, the order and the shared objects of plain JavaScript @slow", () => {
-  expect(() => check(300)).not.toThrow();
+test("random commands give the results, the order and the shared objects of plain JavaScript @slow", async () => {
+  await expect(check(300)).resolves.toBeUndefined();
 });
 
-test("many random commands give the results of plain JavaScript @nightly", () => {
-  expect(() => check(5000)).not.toThrow();
+test("many random commands give the results of plain JavaScript @nightly", async () => {
+  await expect(check(5000)).resolves.toBeUndefined();
 }, 600_000);

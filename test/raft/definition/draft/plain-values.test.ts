@@ -162,9 +162,10 @@ test("a read that changes a date or bytes changes only its own copy", () => {
   expect(machine.read(({ at, bytes }) => [at.getTime(), ...bytes])).toEqual([5, 1, 2]);
 });
 
+type Row = { id: number; done: boolean };
+const rows = (): Row[] => Array.from({ length: 5000 }, (_, id) => ({ id, done: false }));
+
 describe("the patch for a change among 5,000 rows", () => {
-  type Row = { id: number; done: boolean };
-  const rows = (): Row[] => Array.from({ length: 5000 }, (_, id) => ({ id, done: false }));
   const large = () => ({
     list: rows(),
     done: [] as Row[],

@@ -136,7 +136,7 @@ const COLLECTION: Step[] = [
       if (choice < 3) target.delete(choice === 0 ? key : keyIn(target, next));
       if (choice === 3) target.clear();
       if (choice === 3 || choice === 4) (target.set ?? target.add).call(target, value(), 1);
-      if (choice === 5) target.delete(key) && (target.set ?? target.add).call(target, key, 2);
+      if (choice === 5 && target.delete(key)) (target.set ?? target.add).call(target, key, 2);
     }
     return keys;
   },

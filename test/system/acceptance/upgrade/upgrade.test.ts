@@ -269,7 +269,7 @@ test(
 
 /** Starts the program with faults on the last release. */
 async function formerMember(data: string, options: object = {}) {
-  const former = (await importFrom(fromRelease.old, "quorate/raft")) as typeof raft;
+  const former = await importFrom<typeof raft>(fromRelease.old, "quorate/raft");
   return former.replicate({ ...faulty, ...QUIET, data, ...options });
 }
 
