@@ -1,9 +1,12 @@
 // @module-tag slow
 /** The commands that a killed member of 0.4.0 has in its log. The separate test of the upgrade follows the advice with the real 0.4.0. */
 
+import { readFileSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { expect, test } from "vitest";
 import { Refusal, replicate } from "../../src/raft/index.ts";
 import * as build from "../../src/raft/index.ts";
+import { LOCK_FILE } from "../../src/raft/util/folders.ts";
 import { archives, BATCH, faulty } from "./definitions.ts";
 import { placeIn } from "./programs.ts";
 import { contentOf, copyOf, QUIET } from "./replicate-recording.ts";
@@ -14,6 +17,15 @@ const changed = (commands: object) => ({
   ...faulty,
   commands: { ...faulty.commands, ...commands },
 });
+
+/** A watermark names its lock file, so that of a copy would count as lost. */
+function trustWatermark(data: string): void {
+  const [path, lock] = [join(data, "log", "watermark"), join(data, "log", LOCK_FILE)];
+  writeFileSync(lock, "");
+  const { ino, birthtimeNs } = statSync(lock, { bigint: true });
+  const lines = readFileSync(path, "latin1").slice(127);
+  writeFileSync(path, `closed ${ino} ${birthtimeNs}`.padEnd(127) + lines, "latin1");
+}
 
 function typo(): never {
   throw new ReferenceError("totl is not defined");
@@ -63,6 +75,7 @@ test.each([
   const all = { ...first.commands, ...(commands as object) };
   const wrong = { ...second, commands: all, previous: { ...first, commands: all } };
   const data = await copyOf("0.4.0", "folder-killed");
+  trustWatermark(data);
 
   await expect(replicate({ ...wrong, data, ...QUIET })).rejects.toThrow(cause);
 });

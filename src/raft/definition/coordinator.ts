@@ -165,12 +165,13 @@ export class Coordinator implements Supervised, Announcer {
       return encodeStart({ outline: outlineOf(first), initial: first.initial });
     }
     const all = reportsOf<Report>(members);
-    const { next } = this.tell(all, cluster);
+    const { next, graceMs } = this.tell(all, cluster);
     const version = header.version + 1;
     const isDue = next === undefined && (cluster.formatVersion ?? 0) >= version;
-    return isDue && all.every((each) => each.next?.version === version)
-      ? Buffer.from(MARK.upgrade)
-      : undefined;
+    // A slow `upgrade` has cost an election before. The next attempt completes only if all members know how long to wait for it.
+    const isReady = (each: Reporter): boolean =>
+      each.next?.version === version && (each.notice?.graceMs ?? 0) >= (graceMs ?? 0);
+    return isDue && all.every(isReady) ? Buffer.from(MARK.upgrade) : undefined;
   }
 
   /** Sends the notice, with the fields in `more`, to the members that lack it. */

@@ -330,7 +330,7 @@ export interface TransportHandler {
    */
   onProgress?(from: NodeId): void;
   /**
-   * Called when the process of the member `id` has probably ended: its connection has closed, and a new one has failed. If it was the
+   * Called when the process of the member `id` has probably ended: its connection has closed, and a new one was refused. If it was the
    * leader, the others elect a new one without waiting for their election timeout. The report may be repeated, and may be wrong: safety
    * does not depend on it. A transport need not notice a host that dies silently.
    */

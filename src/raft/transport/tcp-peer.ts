@@ -158,6 +158,8 @@ export class TcpPeer {
       });
     } catch (error) {
       if (this.#controllers.get(occasion) !== controller) return true;
+      // The port of an ended process refuses at once. After a time-out, the peer may only be busy.
+      if (controller.signal.aborted) this.#ended = undefined;
       // The report already says that there is no connection to this address.
       const problem = messageOf(error).replace(`cannot connect to ${address}: `, "");
       if (this.#isMissed) this.#report(address, problem);

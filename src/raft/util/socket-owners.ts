@@ -37,7 +37,7 @@ export function ownUserCheck(
     const user = orUnknown(() => find() ?? find());
     if (user === 0 || (user !== undefined && user === process.geteuid?.())) return undefined;
     return user === undefined
-      ? "the user of the caller is unknown"
+      ? "the caller has already closed its socket, or its user is unknown"
       : `the caller runs as another user of this host (uid ${user})`;
   };
 }

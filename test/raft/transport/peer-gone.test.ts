@@ -1,5 +1,7 @@
-/** Tests when the TCP transport reports a peer as gone. The clock stands still, so no report can depend on a timer. */
+/** Tests when the TCP transport reports a peer as gone. The clock stands still unless a test moves it. */
 
+import { once } from "node:events";
+import { createServer, type AddressInfo } from "node:net";
 import { afterEach, expect, test } from "vitest";
 import { ManualTimers } from "../../support/manual-clock.ts";
 import { TcpProxy } from "../../support/proxy.ts";
@@ -29,6 +31,23 @@ test("a peer is not reported if its connection ends and a new one succeeds", asy
   proxy.flap();
   await deliver(n1, n2, 2);
   expect(n1.gone.items).toEqual([]);
+});
+
+test("a peer is not reported if its port accepts a connection, but is too busy to answer", async () => {
+  const { clock, n1, proxy } = await connectedPair();
+  await using busy = createServer((socket) => socket.resume()).listen(0, "127.0.0.1");
+  await once(busy, "listening");
+  proxy.target = `127.0.0.1:${(busy.address() as AddressInfo).port}`;
+  const accepted = once(busy, "connection");
+  proxy.flap();
+  await accepted;
+
+  clock.advanceSync(5000);
+
+  await n1.logger.warnings.until((text) => text.includes("no handshake"));
+  await nextTick();
+  expect(n1.gone.items).toEqual([]);
+  proxy.cut();
 });
 
 test("a peer is reported if the new connection reaches another process of it", async () => {

@@ -78,7 +78,7 @@ describe.each([
       expect(check(socket)).toBeUndefined();
 
       await once(caller.destroy(), "close");
-      expect(check(socket)).toBe("the user of the caller is unknown");
+      expect(check(socket)).toBe("the caller has already closed its socket, or its user is unknown");
     },
   );
 

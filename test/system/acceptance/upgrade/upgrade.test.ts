@@ -12,6 +12,8 @@ import { HistoryRecorder, type HistoryValue } from "../../../../sim/simulator/hi
 import { checkLinearizability } from "../../../../sim/simulator/history/linearizability.ts";
 import { defineModule, table, type Client } from "../../../../src/index.ts";
 import * as raft from "../../../../src/raft/index.ts";
+import * as remote from "../../../../src/raft/client/index.ts";
+import { temporaryFolder } from "../../../tools/cli/support.ts";
 import { faulty } from "../../../formats/definitions.ts";
 import { copyOf, QUIET } from "../../../formats/replicate-recording.ts";
 import { ROOT } from "../../../support/example.ts";
@@ -277,6 +279,24 @@ const NEEDS_FORMER = {
   code: "RAFT_FORMAT_VERSION",
   message: expect.stringContaining("quorate 0.4.0"),
 };
+
+test("clients and members of both builds read from each other, and only new ones keep a Map", async () => {
+  const former = await importFrom<typeof remote>(fromRelease.old, "quorate/raft/client");
+  const definition = { name: "map", initial: { rows: new Map([["a", 5n]]) }, commands: {} };
+  const [oldData, newData] = [await temporaryFolder(), await temporaryFolder()];
+  await using oldMember = await formerMember(oldData, definition);
+  await using newMember = await raft.replicate({ ...definition, ...QUIET, data: newData });
+  const connect = ({ RaftClient }: typeof remote, { node }: Pick<typeof newMember, "node">) =>
+    RaftClient.connect({ endpoints: [node.status().address], stateMachine: "map" });
+  await using oldToNew = connect(former, newMember);
+  await using newToOld = connect(remote, oldMember);
+  await using newToNew = connect(remote, newMember);
+
+  expect((await oldToNew.read()).answer).toEqual({ rows: { a: 5 } });
+  expect((await newToOld.read()).answer).toEqual({ rows: { a: 5 } });
+  expect((await newToNew.read()).answer).toEqual(definition.initial);
+  await expect(newToOld.watch().next()).rejects.toMatchObject({ code: "RAFT_UNSUPPORTED" });
+});
 
 test("a state with a class instance opens after the last release has repaired and closed it", async () => {
   const data = await copyOf("0.4.0", "class-instance");
