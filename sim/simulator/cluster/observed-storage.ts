@@ -3,6 +3,7 @@
  * The behaviour of the storage stays the same.
  */
 
+import { isRaftError } from "../../../src/raft/errors.ts";
 import type { LogIndex, SnapshotMeta } from "../../../src/raft/core/types.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 
@@ -21,9 +22,10 @@ export function observedStorage(
   { onSwitch, onRead, onFailed, measure }: StorageObserver,
 ): Required<Omit<Storage, "lastCall">> {
   const staged = new Map<string, Uint8Array[]>();
-  const observed = (writing: Promise<void>): Promise<void> =>
+  const observed = (writing: Promise<void>, isChunk = false): Promise<void> =>
     writing.catch((error: unknown) => {
-      onFailed();
+      // A snapshot without room is given up. The log is intact, so the node goes on.
+      if (!(isChunk && isRaftError(error, "RAFT_NO_SPACE"))) onFailed();
       throw error;
     });
   return {
@@ -47,7 +49,7 @@ export function observedStorage(
     stageChunk(id, chunk, bytes) {
       if (chunk === 0) staged.set(id, []);
       staged.get(id)?.push(bytes);
-      return observed(storage.stageChunk(id, chunk, bytes));
+      return observed(storage.stageChunk(id, chunk, bytes), true);
     },
     readChunk: (id, chunk) => storage.readChunk(id, chunk),
     snapshotBytes: (id) => storage.snapshotBytes?.(id) ?? 0,
