@@ -171,13 +171,14 @@ export class CustomApplication implements Application<CustomOperation> {
     this.definitionChecks.watch(inner);
     this.#runs.watch(runner, { onDone: (run) => this.definitionChecks.onRun(run, machine) });
     const whileLeading = supervised.whileLeading.bind(supervised);
+    let lastTime = 0;
     supervised.decide = this.#recorded(supervised.decide.bind(supervised));
     supervised.whileLeading = this.#recorded((cluster) => {
       const command = whileLeading(cluster);
-      if (command === undefined) {
-        this.#leaderCommands.onRest();
-        return undefined;
-      }
+      // Periodic work can be due at each call. It has done its job if nothing is due at the time of the call before.
+      if (command === undefined || !isDueAt(inner, lastTime)) this.#leaderCommands.onRest();
+      lastTime = cluster.time;
+      if (command === undefined) return undefined;
       const text = commandText(command, MARK.parsed);
       this.#world?.onOwnCall(slot, `whileLeading proposes ${text}`);
       this.#leaderCommands.onCommand(text);
@@ -273,4 +274,9 @@ function commandsOf({ golden }: Ghost, proposedFor: ProposedFor): readonly Appli
     if (payload !== undefined) commands.push({ index, term, time, payload });
   }
   return commands;
+}
+
+function isDueAt(machine: Machine, time: number): boolean {
+  const { definition, version } = machine;
+  return Boolean(machine.view((state) => definition.whileLeading?.(state, { time, version })));
 }

@@ -20,11 +20,11 @@
 
 import { encode } from "../codec/msgpack.ts";
 import { onAbort } from "../util/scope.ts";
-import { RaftError, type RaftErrorCode } from "../errors.ts";
+import { RaftError, rejection, type RaftErrorCode } from "../errors.ts";
 import type { LogIndex, Confirmation } from "../core/types.ts";
 import type { ClientSession } from "./session.ts";
 import type { ExactQuery } from "../codec/exact-query.ts";
-import { encodeQuery, type ReadType } from "../protocol/requests.ts";
+import { encodeQuery, MAX_QUERY_BYTES, type ReadType } from "../protocol/requests.ts";
 import { QUEUE_TIMEOUT_PART, type QueueTimeout } from "../util/load-shedding.ts";
 
 export type OperationRequest =
@@ -109,16 +109,23 @@ export class WriteRequest {
 /** A query in both forms, and the form of its last attempt. */
 export class TwoForms {
   isExact = false;
-  readonly #plain: Uint8Array;
+  readonly #plain: Uint8Array | RaftError;
   readonly #exact: Uint8Array;
 
-  constructor(plain: Uint8Array, exact: ExactQuery) {
+  constructor(plain: Uint8Array | RaftError, exact: ExactQuery) {
     this.#plain = plain;
     this.#exact = encode(exact);
   }
 
+  /** Explains why the query cannot be sent in the chosen form, if it cannot. */
+  get problem(): RaftError | undefined {
+    if (!this.isExact) return this.#plain instanceof RaftError ? this.#plain : undefined;
+    if (this.#exact.length <= MAX_QUERY_BYTES) return undefined;
+    return rejection("RAFT_TOO_LARGE", `the query has more than ${MAX_QUERY_BYTES} bytes as JSON`);
+  }
+
   get bytes(): Uint8Array {
-    return this.isExact ? this.#exact : this.#plain;
+    return this.isExact ? this.#exact : (this.#plain as Uint8Array);
   }
 }
 

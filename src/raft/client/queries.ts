@@ -1,8 +1,9 @@
 /** The reads and watches of a `RaftClient`. Each attempt has the form that its member takes; see `exact-query.ts`. */
 
 import type { LogIndex } from "../core/types.ts";
+import { toSmallText } from "../definition/sizes.ts";
 import { fromText, toText } from "../definition/values.ts";
-import { codeOf, rejection } from "../errors.ts";
+import { codeOf, isRaftError, rejection, type RaftError } from "../errors.ts";
 import type { Answered } from "../interfaces/results.ts";
 import { decode, malformed } from "../codec/msgpack.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
@@ -21,8 +22,8 @@ export function read(
   query: unknown,
   options?: ReadOptions,
 ): Promise<Answered<unknown>> {
-  const plain = encodeQuery(query);
-  const forms = new TwoForms(plain, exactQuery(textOf(query, plain)));
+  const { plain, text } = encoded(query);
+  const forms = new TwoForms(plain, exactQuery(text));
   const accept = (index: LogIndex, value: unknown) =>
     accepted(value, (answer) => ({ index, answer: forms.isExact ? parsed(answer) : answer }));
   return calls.read(forms, accept, options);
@@ -33,9 +34,9 @@ export function watch(
   query: unknown,
   signal: AbortSignal | undefined,
 ): AsyncIterableIterator<Answered<unknown>> {
-  const plain = encodeQuery(query);
+  const { plain, text } = encoded(query);
   const scope = new Scope(calls.settings.clock);
-  const answers = answersTo(calls, plain, textOf(query, plain), scope, signal);
+  const answers = answersTo(calls, plain, text, scope, signal);
   const end = answers.return.bind(answers);
   // The generator's own `return` would wait for the next answer, so end the scope first.
   return Object.assign(answers, { return: () => (scope.end(), end()) });
@@ -43,7 +44,7 @@ export function watch(
 
 async function* answersTo(
   calls: Calls,
-  plain: Uint8Array,
+  plain: Uint8Array | RaftError,
   text: string,
   scope: Scope,
   given: AbortSignal | undefined,
@@ -79,12 +80,20 @@ function unlessOverloaded(error: unknown): undefined {
   if (codeOf(error) !== "RAFT_OVERLOADED") throw error;
 }
 
-/** A query that only MessagePack takes, such as an instance of a class, arrives as it would there. */
-function textOf(query: unknown, plain: Uint8Array): string {
+/** Throws unless one of the forms can hold the query. One that only MessagePack takes, such as an instance of a class, arrives as it would there. */
+function encoded(query: unknown): { plain: Uint8Array | RaftError; text: string } {
+  let text: string;
   try {
-    return toText("query", query);
+    text = toSmallText("query", query);
   } catch {
-    return toText("query", decode(plain));
+    const plain = encodeQuery(query);
+    return { plain, text: toText("query", decode(plain)) };
+  }
+  try {
+    return { plain: encodeQuery(query), text };
+  } catch (error) {
+    if (isRaftError(error, "RAFT_INVALID_COMMAND")) return { plain: error, text };
+    throw error;
   }
 }
 

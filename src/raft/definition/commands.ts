@@ -11,7 +11,8 @@ import type { Outcome, RaftErrorCode } from "../errors.ts";
 import { DECODE_RESULT } from "../interfaces/state-machine.ts";
 import { format, isObject } from "../util/check-options.ts";
 import { isRefusal, Refusal } from "../util/refusal.ts";
-import { fromText, MAX_TEXT_BYTES, toText, type Origin } from "./values.ts";
+import { toSmallText } from "./sizes.ts";
+import { fromText, toText, type Origin } from "./values.ts";
 
 /** The bytes of a command for a definition. The property `~call` carries the types of its name and input, and does not exist at runtime. */
 export type JsonCommand<Call> = Uint8Array & { readonly "~call": Call };
@@ -68,7 +69,7 @@ export function isCommandName(name: unknown): name is string {
 export function lineOf(name: string, input: unknown, isKnown = false): string {
   try {
     if (isKnown || isCommandName(name))
-      return input === undefined ? name : `${name}\t${toText("input", input, MAX_TEXT_BYTES)}`;
+      return input === undefined ? name : `${name}\t${toSmallText("input", input)}`;
     throw new TypeError(`a command begins with a name of ${NAME_RULE}, not with ${format(name)}`);
   } catch (cause) {
     if (isRaftError(cause, "RAFT_TOO_LARGE")) throw cause;
@@ -92,10 +93,10 @@ export function commandFrom(
 }
 
 /** Encodes what a command has returned, or its refusal. Throws like `toText`. @internal */
-export function resultLine(result: unknown, maxBytes?: number): string {
+export function resultLine(result: unknown, encode = toText): string {
   if (result === undefined) return "";
-  if (!isObject(result) || !isRefusal(result)) return toText("result", result, maxBytes);
-  return MARK.refusal + toText("refusal", { code: result.code, fields: result.fields }, maxBytes);
+  if (!isObject(result) || !isRefusal(result)) return encode("result", result);
+  return MARK.refusal + encode("refusal", { code: result.code, fields: result.fields });
 }
 
 /** @internal */

@@ -12,6 +12,7 @@ import type { StateRecord } from "../interfaces/verification.ts";
 import { sizeOf } from "../util/check-options.ts";
 import { applyPatch, type Patch } from "./draft/patch.ts";
 import { Hasher } from "./hasher.ts";
+import { heapLimit } from "./sizes.ts";
 import { lineOf, linesOf, Reader, Writer } from "./snapshot-lines.ts";
 import { STEP, Walk, type Visitor } from "./walk.ts";
 
@@ -23,9 +24,6 @@ const GRACE_MS = { perKey: 0.004, perObject: 0.0005, unit: 50, max: 10_000 };
 
 /** Minimum time in milliseconds between two looks at the heap. */
 const HEAP_INTERVAL_MS = 100;
-
-/** The largest default size of the young generation in Node 26. */
-const YOUNG_HEAP_BYTES = 96 * 2 ** 20;
 
 /** A state of at most this many values causes no warning about the heap. A string counts once more for each 64 characters. */
 const SMALL_VALUES = 5000;
@@ -184,12 +182,6 @@ export class HeldState {
       `the heap has ${sizeOf(used)} of about ${sizeOf(limit)} in use, and a snapshot needs room, too: restart the members one by one with a larger --max-old-space-size, or delete data`,
     );
   }
-}
-
-/** Returns the size in bytes of the heap without the young generation, which long-lived values cannot use. */
-export function heapLimit(): number {
-  const total = getHeapStatistics().heap_size_limit;
-  return Math.max(total - YOUNG_HEAP_BYTES, total / 4);
 }
 
 function graceOf({ widest, objects }: Walk | Reader): number {

@@ -10,6 +10,7 @@ import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";
 import { Notifier, Wait, Waits } from "../interfaces/waiting.ts";
 import { atLimit, BOUNDS, type Bounds } from "../util/bounds.ts";
+import { isObject } from "../util/check-options.ts";
 import { Activity } from "./activity.ts";
 import { commandFrom, describeThrown, lineOf, MARK, NOT_JSON, observed } from "./commands.ts";
 import { assertFits, versionOf, versionsOf } from "./definition.ts";
@@ -19,6 +20,7 @@ import { Views } from "./draft/views.ts";
 import { bufferOf, decodeStart, graceFor, hasMark, linesOf, partOf } from "./entries.ts";
 import { HeldState } from "./held-state.ts";
 import { RecentFailures } from "./recent-failures.ts";
+import { limitText, sizeOfValue } from "./sizes.ts";
 import { copyOf, MAX_DIGITS } from "./values.ts";
 
 /** All that a snapshot has besides the state and the parts. */
@@ -98,11 +100,14 @@ export class Machine {
       for (const [at, { commands }] of this.versions)
         if (at > this.header.version) command ??= commands.get(name);
     let output = input;
+    // A schema copies its input, and makes an issue for each wrong part.
+    if (command?.parse !== undefined && isObject(input)) sizeOfValue("input", input);
     try {
       if (command?.parse !== undefined) output = command.parse(`the input of ${name}`, input);
     } catch (cause) {
-      this.activity.onCall(name, MARK.refusal, 0);
-      if (isRaftError(cause, "RAFT_INVALID_COMMAND")) throw cause;
+      const isInvalid = isRaftError(cause, "RAFT_INVALID_COMMAND");
+      this.activity.onCall(name, isInvalid ? MARK.refusal : MARK.error, 0);
+      if (isInvalid) throw cause;
       throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
     }
     const line = lineOf(name, command && output, command !== undefined);
@@ -114,6 +119,7 @@ export class Machine {
   prepare(payload: Uint8Array): Uint8Array {
     if (isParsed(payload)) return checkParsed(payload);
     const text = bufferOf(payload).toString();
+    limitText("input", text);
     const command = text.startsWith(MARK.raw) ? commandFrom(text.slice(1), "new") : undefined;
     if (command === undefined) throw rejection("RAFT_INVALID_COMMAND", NOT_JSON);
     return Buffer.from(this.parse(command.name, command.input));

@@ -6,7 +6,8 @@ import { digestOf } from "../codec/exact-query.ts";
 import { onAbort } from "../util/scope.ts";
 import { describeThrown } from "./commands.ts";
 import type { Machine } from "./machine.ts";
-import { fromText, MAX_TEXT_BYTES, toText } from "./values.ts";
+import { toSmallText } from "./sizes.ts";
+import { fromText, toText } from "./values.ts";
 import { Watch, Watches, type Select } from "./watches.ts";
 import type { MachineHost } from "../interfaces/extension.ts";
 
@@ -35,7 +36,7 @@ export class RemoteReads {
 
   #answerTo(asked: unknown): string | Wait {
     const answer = this.#machine.answerTo(asked);
-    return answer instanceof Wait ? answer : toText("answer", answer, MAX_TEXT_BYTES);
+    return answer instanceof Wait ? answer : toSmallText("answer", answer);
   }
 
   /** The first look is left to the loop as well, or a state that changes all the time would never let it rest. */
@@ -53,7 +54,7 @@ export class RemoteReads {
       return digest;
     });
     watch.text = toText("answer", seen);
-    const wait = new Wait(() => watches.remove(watch));
+    const wait = new Wait(() => watches.forget(watch));
     watches.add(watch, (failing) => wait.wake(() => (failing ? this.#ask(failing) : changed)));
     return wait;
   }

@@ -27,7 +27,8 @@ import { overlayPatch, type Patch } from "./draft/patch.ts";
 import { bufferOf, entriesOf, hasMark } from "./entries.ts";
 import { SLICE_MS } from "./held-state.ts";
 import type { Machine } from "./machine.ts";
-import { copyOf, MAX_TEXT_BYTES } from "./values.ts";
+import { MAX_TEXT_BYTES, toSmallText } from "./sizes.ts";
+import { copyOf } from "./values.ts";
 
 /** A run that this member has not applied yet. */
 interface Flight {
@@ -216,7 +217,7 @@ export class CommandRunner implements Runner {
       if (!isRefusal(value)) return this.#onException(name, value);
     }
     try {
-      result = resultLine(value, MAX_TEXT_BYTES);
+      result = resultLine(value, toSmallText);
     } catch (error) {
       if (!isRaftError(error, "RAFT_TOO_LARGE")) return this.#onException(name, error);
       return errorLine(error.code, "rejected", error.message);

@@ -7,7 +7,6 @@
 
 import { inspect } from "node:util";
 import { isDate, isProxy } from "node:util/types";
-import { rejection } from "../errors.ts";
 import { isObject, listFor, putField } from "../util/check-options.ts";
 
 type Fields = Record<string, unknown>;
@@ -21,16 +20,16 @@ export type Origin = "trusted" | "logged" | "new";
 /** The property by which a part of the state that a user's function has got gives what it stands for: the real object, or a draft's handle. */
 export const STANDS_FOR: unique symbol = Symbol("stands for");
 
-/** Maximum size in bytes of an input, a result and a remote answer, which must fit into a frame. */
-export const MAX_TEXT_BYTES: number = 8 * 2 ** 20 - 16;
-
 /** Maximum nesting depth. The limit of the stack would differ between members. */
-const MAX_DEPTH = 500;
+export const MAX_DEPTH = 500;
 
 /** Maximum number of digits of a `bigint` in an input. The time to convert one grows faster than its length. */
 export const MAX_DIGITS = 10_000;
 const TOO_MANY_DIGITS = `is a bigint of more than ${MAX_DIGITS} digits`;
 const TOO_BIG = 10n ** BigInt(MAX_DIGITS);
+
+/** A literal `[]` would learn from other arrays to hold objects, which makes an array of floats three times as large. */
+const NO_ITEMS: readonly unknown[] = [];
 
 const RESERVED =
   /^(?:\$+(?:Map|Set|Date|Buffer|Uint8Array|bare|sparse|number|bigint|undefined)|\$*__proto__)$/;
@@ -51,12 +50,9 @@ export const MUTATORS: readonly string[] = [
 /**
  * Returns one line of JSON. Throws a `TypeError` with the path of a part that would come back changed, beginning with `name`. An `"input"`
  * must have no holes, and no `bigint` beyond `MAX_DIGITS`. A `"result"` or an `"answer"` never enters the state, so its getters run, and its hidden fields are left out.
- *
- * Throws `RAFT_TOO_LARGE` as soon as the text is certain to exceed `maxBytes`, so that a huge value is never copied.
  */
-export function toText(name: string, value: unknown, maxBytes = Infinity): string {
-  const isPlain = typeof value === "string" ? value.length < maxBytes : isJsonLeaf(value);
-  return JSON.stringify(isPlain ? value : new Converter(name, false, maxBytes).convert(value));
+export function toText(name: string, value: unknown): string {
+  return JSON.stringify(isJsonLeaf(value) ? value : new Converter(name, false).convert(value));
 }
 
 /**
@@ -68,8 +64,8 @@ export function fromText(text: string, origin: Origin): unknown {
 }
 
 /** Returns a deep copy in which nothing is frozen. Throws like `toText`. */
-export function copyOf<Value>(name: string, value: Value, maxBytes = Infinity): Value {
-  return isJsonLeaf(value) ? value : (new Converter(name, true, maxBytes).convert(value) as Value);
+export function copyOf<Value>(name: string, value: Value): Value {
+  return isJsonLeaf(value) ? value : (new Converter(name, true).convert(value) as Value);
 }
 
 /** Returns the name of an object's class, or `"bare"` if it has none. A test runner can have other classes with the same names. */
@@ -157,7 +153,9 @@ export function emptyOf(kind: string, size = 0): object {
   if (kind === "Object") return {};
   // Setting the maximum length first makes V8 store the array as a dictionary, so it reserves no memory for the holes.
   if (kind === "Array")
-    return size === 0 ? [] : Object.assign([], { length: 2 ** 32 - 1 }, { length: size });
+    return size === 0
+      ? NO_ITEMS.slice()
+      : Object.assign([], { length: 2 ** 32 - 1 }, { length: size });
   if (isCollection(kind)) return kind === "Map" ? new Map() : new Set();
   if (isBytes(kind)) return kind === "Buffer" ? Buffer.alloc(size) : new Uint8Array(size);
   // oxlint-disable-next-line no-restricted-globals -- This reads no clock.
@@ -222,18 +220,13 @@ class Converter {
   readonly #isCopy: boolean;
   readonly #path: (string | number)[] = [];
   readonly #parents: object[] = [];
-  readonly #maxBytes: number;
-  /** A lower bound for the size of the text so far. */
-  #bytes = 0;
 
-  constructor(name: string, isCopy: boolean, maxBytes: number) {
+  constructor(name: string, isCopy: boolean) {
     this.#name = name;
     this.#isCopy = isCopy;
-    this.#maxBytes = maxBytes;
   }
 
   convert(given: unknown): unknown {
-    this.#count(typeof given === "string" ? given.length + 2 : 1);
     if (isJsonLeaf(given)) return given;
     const item = isObject(given) ? withoutView(given) : given;
     if (!isObject(item)) {
@@ -250,11 +243,6 @@ class Converter {
     return converted;
   }
 
-  #count(bytes: number): void {
-    if ((this.#bytes += bytes) <= this.#maxBytes) return;
-    throw rejection("RAFT_TOO_LARGE", `the ${this.#name} has more than ${this.#maxBytes} bytes`);
-  }
-
   readonly #refuse = (problem: string): never => {
     throw new TypeError(`${this.#name}${this.#path.slice(0, 20).map(stepOf).join("")} ${problem}`);
   };
@@ -268,7 +256,6 @@ class Converter {
     let count = 0;
     for (const key of keys) {
       this.#path.push(key);
-      this.#count(key.length + 4);
       const part = this.convert(isStrict ? fieldOf(item, key, this.#refuse) : item[key]);
       putField(fields, !this.#isCopy && isReserved(key) ? `$${key}` : key, part, count++);
       this.#path.pop();
@@ -279,8 +266,6 @@ class Converter {
   }
 
   #items(item: object, kind: string): unknown {
-    // Each item has a comma or a bracket after it.
-    this.#count((item as unknown[]).length ?? 0);
     if (kind === "Date")
       return this.#isCopy ? emptyOf(kind, Number(item)) : { $Date: `${Number(item)}` };
     if (isBytes(kind))
@@ -301,7 +286,7 @@ class Converter {
 }
 
 /** Returns the real object behind the view of a read, which is much faster to walk. The handle of a draft is of another kind. */
-function withoutView(value: object): object {
+export function withoutView(value: object): object {
   const source: unknown = Reflect.get(value, STANDS_FOR);
   return isObject(source) && kindOf(source) === kindOf(value) ? source : value;
 }

@@ -84,7 +84,8 @@ export class Cursor {
       return at < keys.length;
     }
     if (kind === "Array") {
-      this.value = (content as unknown[])[(this.key = at)];
+      // With `content[at]`, optimized code would turn each number of an array of floats into an object.
+      this.value = Reflect.get(content, (this.key = at));
       return at < (content as unknown[]).length;
     }
     if (kind === "Date") return false;

@@ -22,6 +22,8 @@ export class Watch {
   /** The revision of the state at its last look, and the value that it has found there. */
   revision = -1;
   text = "";
+  /** The rest in milliseconds that its last look has caused, and when the whole rest ends. */
+  debt = { ms: 0, until: 0 };
   readonly #machine: Machine;
   readonly #select: Select;
 
@@ -79,6 +81,15 @@ export class Watches {
     if (this.#waiting.delete(watch) && this.#waiting.size === 0) this.#end();
   }
 
+  /** Must be called when a watch ends. The others need not rest for its last look. */
+  forget(watch: Watch): void {
+    this.remove(watch);
+    if (watch.debt.until !== this.#restsUntil) return;
+    this.#restsUntil -= watch.debt.ms;
+    this.#end();
+    if (this.#waiting.size > 0) void this.#run((this.#loop = new Scope(this.#clock)));
+  }
+
   async #run(loop: Scope): Promise<void> {
     try {
       while (this.#waiting.size > 0 && !loop.hasEnded) {
@@ -104,11 +115,12 @@ export class Watches {
 
   readonly #lookAtSome: Select = (state, info) => {
     const [machine, waiting, startedAt] = [this.#machine, this.#waiting, this.#clock.now()];
-    let count = 0;
+    let last: { watch: Watch; at: number } | undefined;
     for (const [watch, wake] of waiting) {
       if (watch.revision === machine.revision) continue;
-      if (count > 0 && this.#clock.now() > startedAt + PACE.sliceMs) break;
-      count += 1;
+      const at = this.#clock.now();
+      if (last !== undefined && at > startedAt + PACE.sliceMs) break;
+      last = { watch, at };
       const { text } = watch;
       waiting.delete(watch);
       try {
@@ -121,10 +133,13 @@ export class Watches {
         });
       }
     }
-    if (count === 0) return machine.nextChange();
+    if (last === undefined) return machine.nextChange();
     const now = this.#clock.now();
     const restMs = Math.min(PACE.rest * (now - startedAt), PACE.maxRestMs);
     this.#restsUntil = now + Math.max(PACE.minMs, restMs);
+    // Only the last look of a slice can be a long one.
+    const ms = Math.min(PACE.rest * (now - last.at), restMs - PACE.minMs);
+    if (ms > PACE.minMs) last.watch.debt = { ms, until: this.#restsUntil };
     return undefined;
   };
 }

@@ -12,7 +12,13 @@ import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts
 import { peeked } from "../migrations/replicate/old-snapshots.ts";
 import { restoreBackup as restoreInto } from "../node/backup-log.ts";
 import { withClients } from "../server/with-clients.ts";
-import { checkOptions } from "../util/check-options.ts";
+import {
+  checkOptions,
+  format,
+  isObject,
+  stateMachineRule,
+  throwIfInvalid,
+} from "../util/check-options.ts";
 
 export { toText as stateToJson } from "../definition/values.ts";
 
@@ -33,6 +39,11 @@ export async function restoreBackup(
   backup: Pick<CapturedState, "chunks" | "logBytes">,
   again?: CapturedState["chunks"],
 ): Promise<void> {
+  if (isObject(stateMachine) && "commands" in stateMachine && !("apply" in stateMachine))
+    throwIfInvalid(["stateMachine is a definition: pass jsonState(definition)"]);
+  throwIfInvalid(stateMachineRule("stateMachine", stateMachine));
+  if (!isObject(backup) || !isObject(backup.chunks))
+    throwIfInvalid([`backup must be the result of readBackup, not ${format(backup)}`]);
   if (!("formats" in stateMachine)) return await restoreInto(stateMachine, backup, again);
   const { name } = stateMachine;
   const { stateMachine: saved = name } = backup as Saved;

@@ -21,8 +21,8 @@ import { isRaftError, rejection, type RaftError } from "../errors.ts";
 import { errorLine, MARK, resultFrom } from "../definition/commands.ts";
 import type { Machine } from "../definition/machine.ts";
 import { withBareState } from "../definition/draft/views.ts";
-import { heapLimit } from "../definition/held-state.ts";
-import { copyOf, fromText, MAX_TEXT_BYTES } from "../definition/values.ts";
+import { PART_BYTES, roomForCalls, sizeOfValue } from "../definition/sizes.ts";
+import { copyOf, fromText } from "../definition/values.ts";
 import { NodeCall } from "../node/call.ts";
 import type { RaftNode } from "../node/node.ts";
 import type { Consistency } from "../node/reads.ts";
@@ -40,9 +40,8 @@ const RETRY_MS = 20;
 /** Time in milliseconds for which a large result is kept for its caller. */
 const KEEP_MS = 60_000;
 
-/** Unfinished commands of more characters than this may fill this part of the heap. */
-const SMALL_COMMAND = 512;
-const HEAP_SHARE = 1 / 8;
+/** Larger inputs than this count towards `roomForCalls`. */
+const SMALL_BYTES = 512;
 
 /** Returns the error for the calls of a member that `cause` has stopped. */
 export function stoppedBy(cause: RaftError): RaftError {
@@ -153,9 +152,9 @@ export class DefinitionCalls {
   /** The results for which their batch had no room, by their keys. The log of this member has them, too. */
   readonly #kept = new Map<string, { readonly line: string; readonly at: number }>();
   #wasReady = false;
-  /** The number of characters in the large commands that are unfinished, and its limit. */
-  #largeLength = 0;
-  #maxLargeLength: number | undefined;
+  /** The size in bytes of the large inputs of unfinished calls, and its limit. */
+  #heldBytes = 0;
+  #room: number | undefined;
   readonly #watches: Watches;
 
   constructor(member: MemberCalls, machine: Machine) {
@@ -177,12 +176,16 @@ export class DefinitionCalls {
       this.#member.assertRunning();
       if (this.#knowsVersion) {
         const command = this.#machine.parse(name, input);
-        if (command.length > SMALL_COMMAND) return this.#proposeLarge(command, options);
-        return this.#member.calls.propose(command, this.#accept, options, callRules, this.#batched);
+        if (command.length <= SMALL_BYTES) return this.#send(command, options);
+        const release = this.#hold(command.length);
+        return orReject(() => this.#send(command, options)).finally(release);
       }
       if (options !== undefined) checkOptions(options, callRules);
+      const { bytes, parts } = sizeOfValue("input", input);
+      const release = this.#hold(bytes + PART_BYTES * parts);
       const copy = captured(input);
-      return this.#whenReady(options, (rest) => this.propose(name, copy, rest));
+      const call = (rest: CallOptions) => (release(), this.propose(name, copy, rest));
+      return this.#whenReady(options, call).finally(release);
     });
 
   readonly read = (select: unknown, options?: StateReadOptions): Promise<unknown> => {
@@ -225,24 +228,23 @@ export class DefinitionCalls {
     return Object.assign(values, { return: () => (scope.end(), end()) });
   };
 
-  /** The text of an unfinished call is in the heap, so `maxPending` alone would let large ones end the process. */
-  #proposeLarge(command: string, options: CallOptions | undefined): Promise<unknown> {
-    const { length } = command;
-    const max = (this.#maxLargeLength ??= HEAP_SHARE * heapLimit());
-    if (this.#largeLength > 0 && this.#largeLength + length > max)
-      throw rejection(
-        "RAFT_OVERLOADED",
-        `the inputs of the unfinished calls have ${sizeOf(this.#largeLength)}, which is an eighth of the heap`,
-      );
-    const call = this.#member.calls.propose(
-      command,
-      this.#accept,
-      options,
-      callRules,
-      this.#batched,
-    );
-    this.#largeLength += length;
-    return call.finally(() => (this.#largeLength -= length));
+  #send(command: string, options: CallOptions | undefined): Promise<unknown> {
+    return this.#member.calls.propose(command, this.#accept, options, callRules, this.#batched);
+  }
+
+  /** Counts an input until the returned function is first called. `maxPending` alone would let large ones end the process. */
+  #hold(bytes: number): () => void {
+    let own = bytes > SMALL_BYTES ? bytes : 0;
+    const held = this.#heldBytes;
+    if (own > 0 && held > 0 && held + own > (this.#room ??= roomForCalls())) {
+      const text = `the inputs of the unfinished calls have ${sizeOf(held)}, and may only fill an eighth of the heap`;
+      throw rejection("RAFT_OVERLOADED", text);
+    }
+    this.#heldBytes += own;
+    return () => {
+      this.#heldBytes -= own;
+      own = 0;
+    };
   }
 
   get #now(): number {
@@ -313,6 +315,7 @@ export class DefinitionCalls {
     } catch (error) {
       if (!scope.hasEnded || node.failure !== undefined) throw node.failure ?? error;
     } finally {
+      this.#watches.forget(watch);
       scope.dispose();
     }
   }
@@ -334,7 +337,7 @@ function batcherOf(sender: string): Batcher<string> {
 /** Copies an input that has to wait, because the caller may change it. An input that cannot be copied is returned as it is: its schema may accept it. */
 function captured(input: unknown): unknown {
   try {
-    return copyOf("input", input, MAX_TEXT_BYTES);
+    return copyOf("input", input);
   } catch {
     return input;
   }

@@ -43,6 +43,16 @@ export async function withIdentity(
   return { ...member, id, address };
 }
 
+/** Keeps a name that 0.4.0 has stored with the quotes or the carriage return of its variable. */
+export async function withStoredName(settings: ServiceSettings): Promise<ServiceSettings> {
+  const { data, member, typedId } = settings;
+  if (typedId === undefined || (await storedIn(data))?.name !== typedId) return settings;
+  const members = member.members?.map((each) =>
+    each.id === member.id ? { ...each, id: typedId } : each,
+  );
+  return { ...settings, member: { ...member, id: typedId, ...(members && { members }) } };
+}
+
 /** Returns whether the data was created on another host and never used. That happens if the service ran during the build of an image. */
 export async function isFromBuild(data: string): Promise<boolean> {
   const stored = await storedIn(data);

@@ -99,6 +99,8 @@ type Provided = "stateMachine" | "storage" | "transport" | "whileLeading";
 
 /** The checked options. They are plain data. */
 export interface ServiceSettings {
+  /** `QUORATE_ID` as it is, if that differs from the id. */
+  readonly typedId?: string | undefined;
   /** The data folder. */
   readonly data: string;
   readonly storage: FileStorageOptions;
@@ -182,6 +184,7 @@ export function serviceSettingsOf(
       ...(listed === undefined ? [] : ["discover excludes peers and QUORATE_PEERS"]),
     ]);
   const peers = peersFrom(listed ?? {});
+  const typedId = environment["QUORATE_ID"] || undefined;
   const named = given.id ?? variable("ID");
   const id = named ?? (peers.length > 0 ? ownId(peers) : discover === undefined ? "n1" : undefined);
   const self = peers.find((peer) => peer.id === id);
@@ -198,6 +201,7 @@ export function serviceSettingsOf(
   const cluster = self ? { members: peers } : others.length > 0 ? { join: others } : {};
   return {
     data: resolve(pathIn("data", given.data) ?? folderIn(environment)),
+    typedId: given.id === undefined && typedId !== id ? typedId : undefined,
     storage: { quotaBytes, reserveBytes },
     member: {
       id,

@@ -21,7 +21,7 @@ import {
   syncFolder,
 } from "../util/folders.ts";
 import { GUARD, hasData, STATE } from "./data-folder.ts";
-import { isFromBuild, withOwnAddress } from "./identity.ts";
+import { isFromBuild, withOwnAddress, withStoredName } from "./identity.ts";
 import { ALONE, assertSameKind, isAlone, INFO_FILE } from "./member-info.ts";
 import type { ServiceSettings } from "./options.ts";
 
@@ -59,7 +59,7 @@ export async function prepareFolder(
   await prepare(settings, owner, logger).catch((error: unknown) => {
     throw storageFailure(error, `cannot run the member of ${settings.data}`);
   });
-  return withOwnAddress(settings, settings.data);
+  return withOwnAddress(await withStoredName(settings), settings.data);
 }
 
 async function prepare(settings: ServiceSettings, owner: Owner, logger: Logger): Promise<void> {

@@ -85,12 +85,14 @@ export const memberCredentialRules: Rules<keyof MemberCredentials> = {
   // Refuse a token in place of a name, because listing it would not revoke it. The message leaves out the value, which may be a token.
   revoked: (name, value) =>
     Array.isArray(value) &&
-    value.every((item) => typeof item === "string" && item !== "" && !item.includes(TOKEN_PREFIX))
-      ? value.flatMap((item: string, at) =>
-          textsIn(name, item)[0] === item
-            ? []
-            : [`${name}[${at}] must be one name, without quotes, comments or spaces around it`],
-        )
+    value.every(
+      (item) =>
+        typeof item === "string" &&
+        item !== "" &&
+        !item.includes(TOKEN_PREFIX) &&
+        !item.includes("\0"),
+    )
+      ? []
       : [`${name} must be a list of names, such as "shop", and not of tokens`],
 };
 
@@ -300,7 +302,8 @@ export class Security {
   #refusalOf({ caller, issuers, hasName: has }: Standing): PeerRefusal | undefined {
     const code = "RAFT_HANDSHAKE_REFUSED";
     const { revoked = [], tls } = this.credentials;
-    const name = revoked.find(has);
+    // An item can be a name with any sign, such as "Doe, John", or a line of a list.
+    const name = revoked.flatMap((item) => [item, ...textsIn("revoked", item)]).find(has);
     if (name !== undefined) return { code, reason: `the name ${name} is revoked` };
     if (issuers.every((issuer) => this.#loaded.issuers.includes(issuer))) return undefined;
     const reason =

@@ -17,14 +17,17 @@ export interface ListItem {
 /** Matches a comment, an item in quotes, or another item. A `#` within a word begins no comment. */
 const ITEM = /#.*|(["'])(.*?)\1(?=\s*(?:[,#]|$))|[^\s,](?:\s*[^\s,#]|#)*/gs;
 
-/** Matches a whole value, which can have quotes and a comment. The `#` in a path such as "shop #1/data" begins none. */
-const VALUE = /^\s*?(?:(["'])((?:(?!\1).)*)\1|(\S.*?)??)(?:\s+#(?:\s.*|[^/\\]*))?\s*$/s;
+/** Matches a whole value, which can have quotes and a comment. */
+const VALUE = /^\s*?(?:(["'])((?:(?!\1).)*)\1|(\S.*?)??)(?:\s+#.*)?\s*$/s;
 
-/** Matches what only a shell would replace in a path, and a quote that has remained at one of its ends. */
-const UNEXPANDED = /^~|^\$\w|\/\$[A-Z_]+(?:\/|$)|\$[{(]|^%\w+%|^["'“‘]|["”]$/;
+/** Matches an unquoted `#` that can begin a comment, or belong to a name such as "shop #1". */
+const DOUBTFUL_COMMENT = /^\s*(?:[^\s"'#][^#]*\s)?#\S/;
 
-/** Matches the comment signs of other languages, and an assignment. With these, an old secret would become a new one that is easy to guess. */
-const MISTAKEN_START = /^(?:;|\/[/*]|QUORATE_\w+=)/;
+/** Matches what only a shell would replace or remove in a path, a URL, and a quote that has remained at one of its ends. */
+const UNEXPANDED = /^~|\$[\w{(]|^%\w+%|^#|\s;\s|^file:|^["'“‘]|["'”]$/;
+
+/** Matches comment signs, and an assignment. With these, an old secret would become a new one that is easy to guess. */
+const MISTAKEN_START = /^(?:[#;]|\/[/*]|<!--|QUORATE_\w+=)/;
 
 /**
  * Returns the items of a list. Commas and line breaks separate them, `#` begins a comment, and an item can stand in quotes. Throws
@@ -56,9 +59,13 @@ export function textsIn(name: string, list: string): readonly string[] {
 export function secretTextsIn(list: string): readonly string[] {
   const items = itemsIn("the secret", list.replaceAll(/[^\S\r\n]+/g, ","));
   return items.flatMap(({ text, line, isQuoted }) => {
-    const [start] = (!isQuoted && MISTAKEN_START.exec(text)) || [];
-    if (start === undefined) return text.match(/[^,]+/g) ?? [];
-    const advice = "a comment begins with #, and a secret that really begins so needs quotes";
+    const texts = text.match(/[^,]+/g) ?? [];
+    // Quotes around several secrets are those of an env file, and protect none of them.
+    const exposed = isQuoted && texts.length === 1 ? [] : texts;
+    const [start] = exposed.flatMap((each) => MISTAKEN_START.exec(each) ?? []);
+    if (start === undefined) return texts;
+    const advice =
+      "a comment begins with # outside of quotes, and a secret that really begins so needs quotes of its own";
     throw rejection(
       "RAFT_INVALID_OPTION",
       `line ${line} of the secret begins with "${start}": ${advice}`,
@@ -78,10 +85,23 @@ export function valueIn(text: string = ""): string | undefined {
  */
 export function pathIn(name: string, text: string = ""): string | undefined {
   if (existsSync(text)) return text;
-  const path = valueIn(text)?.replace(/^~(?=$|[/\\])/, () =>
+  // The folders that exist already have their names on purpose.
+  const { dirname } = process.getBuiltinModule("node:path");
+  let known = text;
+  while (known !== dirname(known) && !existsSync(known)) known = dirname(known);
+  const isNew = (pattern: RegExp, path: string): boolean =>
+    pattern.test(
+      known.length > 1 && path.startsWith(known) ? `x${path.slice(known.length)}` : path,
+    );
+  const path = (/\s#/.test(known) ? text.trim() : valueIn(text))?.replace(/^~(?=$|[/\\])/, () =>
     process.getBuiltinModule("node:os").homedir(),
   );
-  if (path === undefined || !UNEXPANDED.test(path)) return path;
-  const problem = `${name} must be a path without variables, ~NAME and unmatched quotes, because no shell reads it`;
-  throw rejection("RAFT_INVALID_OPTION", `${problem}: write the full path`);
+  if (isNew(DOUBTFUL_COMMENT, text))
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      `${name} has a # that may begin a comment: remove the comment, or put the path in quotes`,
+    );
+  if (path === undefined || existsSync(path) || !isNew(UNEXPANDED, path)) return path;
+  const problem = `${name} must be a path without variables, ~NAME, comments and unmatched quotes, because no shell reads it`;
+  throw rejection("RAFT_INVALID_OPTION", `${problem}: write the full path, or create it first`);
 }

@@ -15,6 +15,7 @@ import type { ResultOf } from "../protocol/commands.ts";
 import { isJobOperation, noReceiverText, TOO_MANY_COPIES } from "../protocol/job-operations.ts";
 import type { Change, Condition, Expiry, KeyOperation } from "../protocol/keys.ts";
 import { keyIn } from "../protocol/define-module.ts";
+import { FetchedRows } from "../protocol/fetched-rows.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../protocol/results.ts";
 import { checkSize } from "../protocol/transactions.ts";
@@ -92,10 +93,12 @@ export class CollectedWrites implements TransactionWrites {
   /** Number of reads and writes. */
   #items = 0;
   #hasEnded = false;
+  readonly #fetched: FetchedRows | undefined;
 
   /** `ids` generates the ids of new jobs. */
-  constructor(ids: JobIds) {
+  constructor(ids: JobIds, fetched?: FetchedRows) {
     this.#ids = ids;
+    this.#fetched = fetched;
   }
 
   put(key: string, value: unknown, expiry: Expiry = {}, migration?: string): void {
@@ -173,6 +176,8 @@ export class CollectedWrites implements TransactionWrites {
     const operation = decodeCommand(encodeCommand(given), FORMAT_VERSION) as TransactionOperation;
     this.count();
     this.operations.push(operation);
+    if (operation.type === "put") this.#fetched?.onSet(operation.key);
+    else if (operation.type === "delete") this.#fetched?.onDeleted(operation.key);
   }
 }
 
@@ -247,7 +252,7 @@ export class TransactionCall {
           seen.set(key, found);
           return found.read;
         }, ids);
-        const result = (async () => run(attempt.tx))();
+        const result = attempt.run(run);
         const hasReturned = await result.then(
           () => true,
           () => false,
@@ -365,6 +370,7 @@ class Attempt {
   /** The argument of the function. */
   readonly tx: TransactionClient;
   readonly #writes: CollectedWrites;
+  readonly #fetched = new FetchedRows();
   readonly #load: (key: string) => Promise<GetResult<RawRow>>;
   /** The first read of each key. Later ones return the same value. */
   readonly #reads = new Map<string, Promise<RawRow | undefined>>();
@@ -376,7 +382,7 @@ class Attempt {
 
   constructor(load: (key: string) => Promise<GetResult<RawRow>>, ids: JobIds) {
     this.#load = load;
-    this.#writes = new CollectedWrites(ids);
+    this.#writes = new CollectedWrites(ids, this.#fetched);
     const writesTo = this.#writes.table.bind(this.#writes);
     this.tx = Object.assign(this.#writes, {
       get: async (key: string) => this.#get(key, fromStored),
@@ -393,6 +399,13 @@ class Attempt {
           ),
       }),
     });
+  }
+
+  /** Rejects with `RAFT_COMMAND_FAILED` if the function has changed a row, and has not saved it. */
+  async run<Value>(run: (tx: TransactionClient) => Value | Promise<Value>): Promise<Value> {
+    const result = await run(this.tx);
+    this.#fetched.throwIfChanged("the transaction", "put");
+    return result;
   }
 
   /**
@@ -418,7 +431,9 @@ class Attempt {
     let value = replacedAt === -1 ? await this.#read(key) : undefined;
     for (const write of writes.slice(Math.max(0, replacedAt)))
       value = rowAfter(write, value, migration);
-    return value && convert(value.value, value.migration);
+    const row = value && convert(value.value, value.migration);
+    this.#fetched.add(key, row);
+    return row;
   }
 
   #read(key: string): Promise<RawRow | undefined> {

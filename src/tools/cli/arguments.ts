@@ -218,7 +218,9 @@ export function contentOf(option: string, given: string | undefined): string | u
 export function revokedIn(path: string | undefined): readonly string[] | undefined {
   const content = contentOf("revoked-file", path);
   if (content === undefined) return undefined;
-  return itemsIn("--revoked-file", content).map(({ text, line, isQuoted }) => {
+  // A line can also be one name with a comma, as in a certificate.
+  const lines = content.match(/^[\w.@ -]+(?:,[\w.@ -]+)+$/gm) ?? [];
+  const names = itemsIn("--revoked-file", content).map(({ text, line, isQuoted }) => {
     const isName = isQuoted ? text !== "" : /^[\w.@-]+$/.test(text);
     if (isName && !text.includes("quorate-token.")) return text;
     const form = "names with letters, digits and _.@-, and not tokens";
@@ -226,6 +228,7 @@ export function revokedIn(path: string | undefined): readonly string[] | undefin
       "separate names with commas, begin a comment with #, and put other names in quotes";
     throw new UsageError(`line ${line} of --revoked-file must have ${form}: ${advice}`);
   });
+  return [...names, ...lines.map((line) => line.trim())];
 }
 
 /** Reads the three TLS files, or none. */

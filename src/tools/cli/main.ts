@@ -22,4 +22,7 @@ process.stderr.on("error", () => undefined);
 
 void runAndReport(process.argv.slice(2)).then((code) => {
   process.exitCode = code;
+  // A file of the user may have left a timer or a socket open.
+  if (process.argv.some((each) => /^--(?:definition|modules)\b/.test(each)))
+    process.stdout.write("", () => setTimeout(() => process.exit(), 1000).unref());
 });

@@ -3,7 +3,7 @@
 import { describe, expect, test } from "vitest";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import { defineState, jsonCommand, Notifier } from "../../../src/raft/index.ts";
-import { heapLimit } from "../../../src/raft/definition/held-state.ts";
+import { heapLimit } from "../../../src/raft/definition/sizes.ts";
 import { eachValue } from "../../formats/definitions.ts";
 import { Cluster } from "../../support/cluster.ts";
 import { Journal } from "../../support/journal.ts";
@@ -38,7 +38,7 @@ const repeat = (_: object, count: number) => Array<string>(count).fill("x".repea
 describe("a remote read", () => {
   test("keeps each value of its query and its answer", async () => {
     const { client, settle } = await start();
-    const key = 2n ** 60n + 1n;
+    const key = 2n ** 127n + 1n;
     await settle(client.propose(jsonCommand("put", [key, eachValue()])));
 
     expect((await settle(client.read(key))).answer).toStrictEqual(eachValue());
@@ -138,6 +138,27 @@ describe("a remote watch", () => {
     expect(await aborted).toMatchObject({ done: true });
     await settle(client.close());
     expect(await closed).toMatchObject({ done: true });
+  });
+
+  test("a slow local watch that has ended delays no other", async () => {
+    const { at, put, clock, settle } = await start();
+    const select = (ms: number) => (state: Record<string, unknown>) => {
+      clock.leap(ms);
+      return (state["values"] as Map<string, unknown>).get("a");
+    };
+    const [quick, slow] = [at(1).watch(select(0)), at(1).watch(select(100))];
+    for (const watch of [quick, slow]) await settle(watch.next());
+    const both = Promise.all([quick.next(), slow.next()]);
+    await put("a", 1);
+    await settle(both);
+    const next = quick.next();
+
+    await slow.return?.();
+    const startedAt = clock.now();
+    await put("a", 2);
+
+    expect((await settle(next)).value).toBe(2);
+    expect(clock.now() - startedAt).toBeLessThan(100);
   });
 
   test("skips the times at which its query waits", async () => {

@@ -268,6 +268,17 @@ describe.each([
     other: { tls: certificate("operator") },
   },
 ])("revocation with $kind", ({ member, client, name, other }) => {
+  test.each([`${name}\r`, ` "${name}"`, `mail,${name}`, `${name} # left`])(
+    "the item %j of revoked refuses that client",
+    async (item) => {
+      const n1 = await TestNode.start("n1", member("n1"));
+
+      n1.transport.setCredentials({ revoked: [item] });
+
+      await expect(visit(n1.address, client)).rejects.toThrow(`the name ${name} is revoked`);
+    },
+  );
+
   test("a revoked client loses its connection and is refused, while others stay", async () => {
     const n1 = await TestNode.start("n1", member("n1"));
     const [revoked, kept] = [await visit(n1.address, client), await visit(n1.address, other)];

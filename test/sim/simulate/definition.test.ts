@@ -266,6 +266,24 @@ const countdown = (step: number) => ({
 const runCountdown = (step: number) =>
   simulate({ ...CALM, stateMachine: countdown(step), workload: ({ propose }) => propose("add") });
 
+test("periodic work passes, even if it is due at each call of whileLeading @slow", async () => {
+  type Ticks = { next: number; count: number };
+  const stateMachine = {
+    name: "ticks",
+    initial: { next: 0, count: 0 },
+    commands: {
+      add: (state: Ticks) => (state.count += 1),
+      tick: (state: Ticks, _: unknown, { time }: { time: number }) => void (state.next = time + 20),
+    },
+    whileLeading: ({ next }: Ticks, { time }: { time: number }) =>
+      time >= next ? (["tick"] as const) : undefined,
+  };
+
+  const run = simulate({ ...CALM, stateMachine, workload: ({ propose }) => propose("add") });
+
+  await expect(run).resolves.toBeDefined();
+});
+
 test("a whileLeading that works off a backlog passes, and one that never comes to rest fails", async () => {
   await runCountdown(1);
   await expect(runCountdown(0)).rejects.toThrow(

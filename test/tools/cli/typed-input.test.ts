@@ -6,8 +6,9 @@ import { join, resolve } from "node:path";
 import { Command } from "commander";
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
+import { replicate } from "../../../src/raft/index.ts";
+import { silentLogger } from "../../../src/raft/util/logging.ts";
 import { serviceSettingsOf } from "../../../src/raft/replicate/options.ts";
-import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { Security } from "../../../src/raft/transport/authentication.ts";
 import { createSecret, createToken, secretsIn } from "../../../src/raft/transport/tokens.ts";
 import { clientSettings, connecting } from "../../../src/tools/cli/arguments.ts";
@@ -40,7 +41,6 @@ describe("the file of revoked names", () => {
   test.each([
     "shop # left in May\nbilling\t#too, for now\n",
     '"shop"\n\'billing\' # "x"',
-    "shop,billing",
     '"shop", "billing",\n',
     "\uFEFF# names\r\n\r\n  shop \r\n#mail\r\nbilling\r\n",
     "shop\rbilling\r",
@@ -75,14 +75,11 @@ describe("the file of revoked names", () => {
     );
   });
 
-  test.each(["shop\r", " shop", '"shop"', "shop,billing", "shop # left"])(
-    "the option revoked refuses %j, which would match no name",
-    (name) => {
-      expect(() => new TcpTransport({ secret: NEW, revoked: ["mail", name] })).toThrow(
-        "revoked[1] must be one name",
-      );
-    },
-  );
+  test("a line with a comma revokes its parts, and a certificate with that whole name", async () => {
+    expect(await revokedIn("shop,billing\r\nDoe, John\n")).toEqual(
+      expect.arrayContaining(["shop", "billing", "Doe, John"]),
+    );
+  });
 });
 
 describe("secrets", () => {
@@ -108,6 +105,11 @@ describe("secrets", () => {
   test.each([";", "//", "/*", "QUORATE_SECRET="])("%s before a secret is refused", (start) => {
     expect(() => secretsIn(`${NEW}\n${start}${OLD}`)).toThrow(/^line 2 of the secret begins with/);
   });
+
+  test.each([`"${NEW},#${OLD}"`, `"${NEW} # ${OLD}"`, `'#${OLD},${NEW}'`, `"${NEW},;${OLD}"`])(
+    "text %# with a comment within the quotes of an env file is refused",
+    (text) => expect(() => secretsIn(text)).toThrow(/^line 1 of the secret begins with/),
+  );
 
   test("quotes keep a secret that begins with a comment sign or a quote", () => {
     // The ids that version 0.4.0 derives.
@@ -161,6 +163,12 @@ describe("variables from an env file", () => {
     "~ann/q",
     '"/srv/q',
     "“/srv/q”",
+    "/srv/q'",
+    "# /srv/q",
+    "/srv/$POD_NAME-0",
+    "/srv/shop-$host",
+    "/srv/q ; the data",
+    "file:///srv/q",
   ])("the data folder %j is refused", (text) => {
     expect(() => settingsWith({ QUORATE_DATA: text })).toThrow(
       expect.objectContaining({
@@ -170,9 +178,35 @@ describe("variables from an env file", () => {
     );
   });
 
-  test("a comment alone counts as unset, and # within a path begins none", () => {
+  test("a comment alone counts as unset", () => {
     expect(settingsWith({ QUORATE_DATA: " # see /etc/q" }).data).toBe(resolve("quorate-data"));
-    expect(serviceSettingsOf({ data: "/srv/shop #1/q" }).data).toBe(resolve("/srv/shop #1/q"));
+  });
+
+  test.each(["/srv/q #was /old/q", "/srv/node #1", "#/srv/q"])(
+    "the # in %j is doubtful",
+    (text) => {
+      expect(() => settingsWith({ QUORATE_DATA: text })).toThrow("put the path in quotes");
+    },
+  );
+
+  test("odd signs are a part of a path in quotes, and of a folder that exists", async () => {
+    const folder = join(await temporaryFolder(), "shop #1 $x");
+    mkdirSync(folder);
+    expect(serviceSettingsOf({ data: join(folder, "q") }).data).toBe(join(folder, "q"));
+    expect(settingsWith({ QUORATE_DATA: '"/srv/node #1"' }).data).toBe(resolve("/srv/node #1"));
+  });
+
+  test.each(["n1\r", '"n1"'])("a folder that has stored the id %j opens @slow", async (id) => {
+    const options = { name: "t", initial: {}, commands: {}, logger: silentLogger };
+    const data = await temporaryFolder();
+    await using first = await replicate({ ...options, data, id });
+    await first.ready().then(() => first.close());
+    vi.stubEnv("QUORATE_ID", id);
+
+    await using second = await replicate({ ...options, data });
+
+    await second.ready();
+    expect(second.node.id).toBe(id);
   });
 
   test("a QUORATE_SECRET that is commented out is refused, and does not count as unset", () => {
@@ -188,8 +222,8 @@ describe("variables from an env file", () => {
 
   test("the other variables of a member can have quotes and a carriage return, too", () => {
     const listed = { QUORATE_ID: '"n2"\r', QUORATE_PEERS: '"n1=a:1, n2=b:1,"\r' };
-    expect(settingsWith(listed)).toEqual(
-      settingsWith({ QUORATE_ID: "n2", QUORATE_PEERS: "n1=a:1,n2=b:1" }),
+    expect(settingsWith(listed).member).toEqual(
+      settingsWith({ QUORATE_ID: "n2", QUORATE_PEERS: "n1=a:1,n2=b:1" }).member,
     );
     const found = { QUORATE_DISCOVER: "'a:1'", QUORATE_ZONE: "east\r" };
     expect(settingsWith({ ...found, QUORATE_EPHEMERAL_DISK: '"true"' }).member).toMatchObject({

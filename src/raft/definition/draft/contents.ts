@@ -170,6 +170,7 @@ class Members implements Keyed {
   }
 }
 
+/** With brackets instead of `Reflect`, optimized code would turn each number of an array of floats into an object. */
 class Items implements List {
   readonly #item: unknown[];
 
@@ -182,13 +183,13 @@ class Items implements List {
   }
 
   get(at: number): unknown {
-    const value = this.#item[at];
+    const value: unknown = Reflect.get(this.#item, at);
     return value !== undefined || at in this.#item ? value : HOLE;
   }
 
   set(at: number, value: unknown): void {
     if (value === HOLE) Reflect.deleteProperty(this.#item, at);
-    else this.#item[at] = value;
+    else Reflect.set(this.#item, at, value);
   }
 
   splice(start: number, count: number, values: readonly unknown[]): void {

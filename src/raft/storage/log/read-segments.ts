@@ -69,7 +69,7 @@ export function compareIdentity(
   if (name !== expected.name) {
     throw new RaftError(
       "RAFT_WRONG_NODE",
-      `this data belongs to member "${name}", not to "${expected.name}"`,
+      `this data belongs to member ${JSON.stringify(name)}, not to ${JSON.stringify(expected.name)}`,
     );
   }
   if (stateMachine !== expected.stateMachine) {

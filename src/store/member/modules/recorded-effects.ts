@@ -24,7 +24,7 @@ import type { TransactionOperation } from "../../protocol/transactions.ts";
 import { movesOf, planOf, readyIn } from "../../state/indexes.ts";
 import type { Index, Indexes, Move } from "../../state/indexes.ts";
 import { rowOf } from "../index-reads.ts";
-import { FetchedRows } from "./fetched-rows.ts";
+import { FetchedRows } from "../../protocol/fetched-rows.ts";
 import { Allowance } from "./memory-limit.ts";
 import { bugIn, invoke, returned, thrown } from "./outcomes.ts";
 import { expiryIn } from "../../protocol/keys.ts";
@@ -214,14 +214,14 @@ export class Run {
         // `keyOf` and `rowToStore` have checked all but the options.
         this.#add(key, options === undefined ? put : checked({ ...put, ...expiryIn(options) }));
         this.writes.set(key, value);
-        this.#fetched.onWritten(key);
+        this.#fetched.onSet(key);
         this.#moves?.delete(key);
       },
       delete: (given) => {
         const key = keyOf(given);
         this.#add(key, { type: "delete", key });
         this.writes.set(key, undefined);
-        this.#fetched.onWritten(key);
+        this.#fetched.onDeleted(key);
         this.#moves?.delete(key);
       },
     };

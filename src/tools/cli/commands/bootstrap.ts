@@ -7,7 +7,7 @@ import { Option, type Command } from "commander";
 import { MemberClient, TcpClientLink, type CapturedState } from "../../../raft/client/index.ts";
 import { isRaftError, RaftError, storageFailure } from "../../../raft/errors.ts";
 import { fileStorage, systemClock } from "../../../raft/index.ts";
-import { identifier, throwIfInvalid } from "../../../raft/util/check-options.ts";
+import { identifier, memberAddress, throwIfInvalid } from "../../../raft/util/check-options.ts";
 import {
   createFolder,
   lockFolder,
@@ -155,6 +155,7 @@ function bootstrapIn(
   if (!isAlone && flags.id === undefined) throw new UsageError("--address needs --id");
   throwIfInvalid(identifier("--id", id));
   const [address = ""] = addresses("--address", given);
+  throwIfInvalid(memberAddress("--address", address));
   return withChecked(file, jobs, async (read) => {
     await writeFolder(folder, { clusterName, id, address }, isAlone, read).catch(
       (error: unknown) => {

@@ -146,8 +146,10 @@ function asApplication(credentials: ClientSettings["credentials"]): ClientSettin
   const all = tls === undefined ? secretTextsIn(String(secret ?? "")) : [];
   if (all.length === 0) return credentials;
   return {
-    secret: all.map((each) =>
-      each.startsWith("quorate-token.") ? each : createToken(each, "http"),
-    ),
+    secret: all.map((each) => {
+      // `createToken` reads a list, too.
+      const quote = each.includes('"') ? "'" : '"';
+      return each.startsWith("quorate-token.") ? each : createToken(quote + each + quote, "http");
+    }),
   };
 }

@@ -59,6 +59,7 @@ test.each<[string, Command]>([
     "a row that it has fetched after its last set",
     ({ accounts }, ann) => (accounts.set("ann", ann), accounts.get("ann")?.tags.pop()),
   ],
+  ["a row after its set", ({ accounts }, ann) => (accounts.set("ann", ann), (ann.cents += 50))],
   [
     "one of many copies",
     ({ accounts }) => {
@@ -92,4 +93,27 @@ test.each<[string, Command, number | undefined]>([
   ["reads a row with a random default", ({ users }) => users.get("ann"), 0],
 ])("store rule 407: a command that %s succeeds", async (_, command, cents) => {
   expect(await outcomeOf(command)).toEqual({ error: undefined, mark: 1, cents });
+});
+
+test("a transaction that changes a row without put fails without effect, and passes with it", async () => {
+  await using db = await testCluster();
+  const accounts = db.table<{ cents: number }>("accounts");
+  await accounts.put("ann", { cents: 0 });
+  const deposit = (saves: boolean) =>
+    db.transaction(async (tx) => {
+      const ann = (await tx.table(accounts).get("ann")) as { cents: number };
+      ann.cents += 50;
+      tx.increment("deposits");
+      if (saves) tx.table(accounts).put("ann", ann);
+    });
+
+  await expect(deposit(false)).rejects.toMatchObject({
+    code: "RAFT_COMMAND_FAILED",
+    outcome: "rejected",
+    message: expect.stringContaining("call put after the change"),
+  });
+  await deposit(true);
+
+  expect((await accounts.get("ann")).value).toEqual({ cents: 50 });
+  expect((await db.get("deposits")).value).toBe(1);
 });

@@ -296,3 +296,13 @@ test("a removed member ends with one line and the code 4, also if it has a watch
   expect((await output).trimEnd().split("\n").at(-1)).toContain("RAFT_REMOVED");
   expect((await output).match(/RAFT_REMOVED|^\s+at /gm)).toEqual(["RAFT_REMOVED"]);
 });
+
+test("restoreBackup names a definition or a path that stands in the wrong place", async () => {
+  const definition = { name: "t", initial: {}, commands: {} };
+
+  await expect(restoreBackup(definition as never, {} as never)).rejects.toThrow("pass jsonState");
+  await expect(restoreBackup(jsonState(definition), "a.backup" as never)).rejects.toMatchObject({
+    code: "RAFT_INVALID_OPTION",
+    message: expect.stringContaining("readBackup"),
+  });
+});

@@ -1,0 +1,48 @@
+/** Large inputs, in a process with a heap of 128 MiB. Each gets an error, and the member goes on. */
+// @module-tag slow
+
+import { execFile } from "node:child_process";
+import { promisify } from "node:util";
+import { expect, test } from "vitest";
+
+async function outputOf(program: string): Promise<string> {
+  const code = `
+    import { memoryStorage, replicate } from "quorate/raft";
+    import { z } from "zod";
+    const run = (state) => (state.count += 1);
+    const commands = { any: run, numbers: { input: z.array(z.number()), run } };
+    const v1 = { name: "test", initial: { count: 0 }, commands };
+    const options = { storage: memoryStorage(), timeoutMs: 120_000 };
+    const member = await replicate({ ...v1, version: 2, previous: v1, ...options });
+    const codeOf = (call) => call.then(() => "ok", ({ code }) => code);
+    const many = async (input) =>
+      [...new Set(await Promise.all(Array.from({ length: 1000 }, () => codeOf(member.propose("any", input)))))].join();
+    console.log(await (async () => { ${program} })(), await codeOf(member.propose("any")));
+    await member.close();`;
+  const flags = ["--max-old-space-size=128", "--input-type=module", "--eval", code];
+  return (await promisify(execFile)(process.execPath, flags)).stdout.trim();
+}
+
+test.each([
+  ["millions of dates", 'member.propose("any", Array(3e6).fill(new Date()))'],
+  ["a million items that its schema refuses", 'member.propose("numbers", Array(1e6).fill("x"))'],
+  [
+    "millions of objects as text",
+    'member.node.propose(Buffer.from(`+any\\t[${"{},".repeat(26e5)}0]`))',
+  ],
+])("an input with %s is too large", async (_, call) => {
+  const output = await outputOf(`await member.ready(); return codeOf(${call});`);
+
+  expect(output).toBe("RAFT_TOO_LARGE ok");
+});
+
+test.each(["await member.ready();", ""])(
+  "1,000 calls of 1 MiB overload it after %j",
+  async (start) => {
+    const output = await outputOf(
+      `${start} return many(Array.from({ length: 55_000 }, Math.random));`,
+    );
+
+    expect(output).toBe("ok,RAFT_OVERLOADED ok");
+  },
+);
