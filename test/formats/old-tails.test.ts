@@ -83,7 +83,8 @@ test.each([
 test("a member in another storage stops at a typo, and has all its data with the former commands", async () => {
   const { first, second } = archives(Refusal);
   const path = await copyOf("0.4.0", "key-value-killed");
-  const wrong = { ...second, previous: { ...first, commands: { ...first.commands, add: typo } } };
+  const commands: typeof first.commands = { ...first.commands, add: typo };
+  const wrong = { ...second, previous: { ...first, commands } };
   const failing = await replicate({ ...wrong, ...placeIn(build, "key-value", path), ...QUIET });
 
   expect(String(await new Promise((resolve) => failing.on("error", resolve)))).toMatch(ADVICE);

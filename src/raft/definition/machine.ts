@@ -33,7 +33,7 @@ export interface Header extends Outline {
   backupAt?: number;
 }
 
-export const SNAPSHOT_FORMAT = "state 4";
+const SNAPSHOT_FORMAT = "state 4";
 
 /** The limits of a batch. The name of its sender needs a few bytes, too. */
 const BATCH = { commands: BOUNDS.batchedCalls, bytes: BOUNDS.writeBatchBytes + 64 };

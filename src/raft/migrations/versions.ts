@@ -6,7 +6,7 @@
  */
 
 /** The format versions of the preview. */
-export const PREVIEW = {
+const PREVIEW = {
   log: 22,
   keyValue: 1,
   backup: 12,

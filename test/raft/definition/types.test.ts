@@ -275,7 +275,7 @@ test("a definition can be spread into its next version", () => {
     const till = await replicate(third);
     expectTypeOf(await till.propose("set", 5)).toEqualTypeOf<number>();
   };
-  expect(third.previous).toBe(next);
+  expect([third.previous, calls]).toEqual([next, expect.any(Function)]);
 });
 
 test("a remote client knows the query of a definition, and its answer", () => {
@@ -303,5 +303,6 @@ test("a remote client knows the query of a definition, and its answer", () => {
     for await (const { answer } of RaftClient.connect<typeof v1>("").watch())
       expectTypeOf(answer).toEqualTypeOf<{ euros: number }>();
   };
+  expect(calls).toBeTypeOf("function");
   expect(shards.query?.({ owners: new Map([[1, "ann"]]) }, 1)).toBe("ann");
 });

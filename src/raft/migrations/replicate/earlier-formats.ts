@@ -206,6 +206,6 @@ function needsCode(): RaftError {
   return rejection("RAFT_INVALID_OPTION", text);
 }
 
-export function isOldDecision(entry: Pick<AppliedCommand, "payload"> | undefined): boolean {
+function isOldDecision(entry: Pick<AppliedCommand, "payload"> | undefined): boolean {
   return entry !== undefined && bufferOf(entry.payload).toString("latin1", 0, 9) === '={"type":';
 }
