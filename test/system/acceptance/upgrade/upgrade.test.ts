@@ -271,7 +271,7 @@ test(
 
 /** Starts the program with faults on the last release. */
 async function formerMember(data: string, options: object = {}) {
-  const former = await importFrom<typeof raft>(fromRelease.old, "quorate/raft");
+  const former = await importFrom(fromRelease.old, "quorate/raft");
   return former.replicate({ ...faulty, ...QUIET, data, ...options });
 }
 
@@ -281,7 +281,7 @@ const NEEDS_FORMER = {
 };
 
 test("clients and members of both builds read from each other, and only new ones keep a Map", async () => {
-  const former = await importFrom<typeof remote>(fromRelease.old, "quorate/raft/client");
+  const former = await importFrom(fromRelease.old, "quorate/raft/client");
   const definition = { name: "map", initial: { rows: new Map([["a", 5n]]) }, commands: {} };
   const [oldData, newData] = [await temporaryFolder(), await temporaryFolder()];
   await using oldMember = await formerMember(oldData, definition);
