@@ -10,6 +10,7 @@
  * Requests that wait for a change do not count as unanswered, and have a limit of their own.
  */
 
+import { isExactQuery } from "../codec/exact-query.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
 import type { LogIndex } from "../core/types.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
@@ -454,6 +455,7 @@ export class ServedConnection<Query, Result, Answer>
 
 /** Returns the extra bytes to count for the objects in a query, so that it needs at most fifty times as much memory as it counts for. */
 function overheadOfObjects(value: unknown): number {
+  if (isExactQuery(value)) return 4 * (value[1].match(/[[{]/g)?.length ?? 0);
   if (!isObject(value) || value instanceof Uint8Array) return isObject(value) ? 4 : 0;
   return Object.values(value).reduce((sum: number, part) => sum + overheadOfObjects(part), 4);
 }

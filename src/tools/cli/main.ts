@@ -5,7 +5,7 @@
  */
 
 import { PROGRAMS, runAndReport } from "./run.ts";
-import { printError } from "./terminal.ts";
+import { afterOutput, printError } from "./terminal.ts";
 
 // Keep data files private with the umask, because LevelDB has no option for their mode. The simulator and the benchmark write no user data.
 if (!Object.hasOwn(PROGRAMS, process.argv[2] ?? "")) process.umask(0o077);
@@ -24,5 +24,5 @@ void runAndReport(process.argv.slice(2)).then((code) => {
   process.exitCode = code;
   // A file of the user may have left a timer or a socket open.
   if (process.argv.some((each) => /^--(?:definition|modules)\b/.test(each)))
-    process.stdout.write("", () => setTimeout(() => process.exit(), 1000).unref());
+    afterOutput(() => setTimeout(() => process.exit(), 1000).unref());
 });

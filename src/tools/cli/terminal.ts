@@ -24,6 +24,11 @@ export function print(text: string): void {
   process.stdout.write(`${forTerminal(text)}\n`);
 }
 
+/** Calls `done` when the standard output has taken all that was printed. */
+export function afterOutput(done: () => void): void {
+  process.stdout.write("", done);
+}
+
 /** Prints to the standard error. */
 export function printError(text: string): void {
   printLog(`${text}\n`);

@@ -147,7 +147,6 @@ describe("calls of a RaftClient", () => {
       [() => client.propose(new Uint8Array(2 ** 23 + 1)), "RAFT_TOO_LARGE", "8388609"],
       [() => client.read("x".repeat(2 ** 14)), "RAFT_TOO_LARGE", "the maximum is 16384"],
       [() => client.read(circular), "RAFT_INVALID_COMMAND", "the query is not plain data"],
-      [() => client.read(new Map([[{}, 1]])), "RAFT_INVALID_COMMAND", "not plain data"],
       [() => client.read(Float64Array.of(1.5)), "RAFT_INVALID_COMMAND", "not plain data"],
       [() => client.read(0, { timeoutMs: 0 }), "RAFT_INVALID_OPTION", "timeoutMs"],
       [() => client.propose(command, { index: 5 } as never), "RAFT_INVALID_OPTION", "index"],
@@ -158,6 +157,15 @@ describe("calls of a RaftClient", () => {
       expect(error.message).toContain(mention);
     }
     expect(cluster.dialled).toEqual([]);
+  });
+
+  test("a query that only a definition can take is rejected at the member of a class", async () => {
+    const { clock, client } = setUp(new Counter());
+
+    const error = await failure(clock, client.read(new Map([[{}, 1]])));
+
+    expect(error).toMatchObject({ code: "RAFT_INVALID_COMMAND", outcome: "rejected" });
+    expect(error.message).toContain("not plain data");
   });
 
   test("an aborted, a late and a closed call reject with the outcome of the command", async () => {

@@ -93,7 +93,7 @@ test("an answer that is too large for a client is refused before it is copied or
 
   await expect(clock.settle(client.read(0))).rejects.toMatchObject({
     code: "RAFT_QUERY_FAILED",
-    message: expect.stringContaining("more than the maximum of 8388608 bytes"),
+    message: expect.stringContaining("the answer has more than 8388592 bytes"),
   });
 
   expect(visits).toBe(8);
@@ -124,8 +124,8 @@ test("waiting queries count for their objects, and not only for their bytes", as
     return (await clock.settle(Promise.all(reads))).join().includes("too many queries");
   };
 
-  expect(await refusedOf(Array.from({ length: 1000 }, () => 0))).toBe(false);
-  expect(await refusedOf(Array.from({ length: 1000 }, () => []))).toBe(true);
+  expect(await refusedOf(Array.from({ length: 500 }, () => 10))).toBe(false);
+  expect(await refusedOf(Array.from({ length: 500 }, () => []))).toBe(true);
   await clock.settle(client.close());
 });
 

@@ -50,7 +50,7 @@ const OTHERS = {
     indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES unhandled-rejections:SEARCHED
     log-entries:ID_LENGTH,ADDRESS_LENGTH module-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,DATA_DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
-    contents:HOLES runner:PATCH_BYTES values:TEXT_BYTES
+    contents:HOLES runner:PATCH_BYTES sizes:TEXT_BYTES,PART_BYTES
     responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES definition:VALUE_BYTES values:DEPTH,DIGITS,KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
     attempt:CAUSES authorization:DETAILS check:FINDINGS checksum:TABLES,LABEL_LENGTH,DIFFERENCES error-fields:ERROR_LENGTH events:PAST
@@ -65,7 +65,7 @@ const OTHERS = {
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
     held-state:SMALL_VALUES in-process-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH
-    write-and-sync:BUFFER_BYTES diff:BLOCK_BYTES,DEPTH calls:SMALL_COMMAND`,
+    write-and-sync:BUFFER_BYTES diff:BLOCK_BYTES,DEPTH calls:SMALL_BYTES`,
   "is the default or the highest value of a bound or an option": `
     changes:TARGET_ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
     journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:BATCHED_CALLS storage:CHUNK_BYTES`,
