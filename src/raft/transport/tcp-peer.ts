@@ -11,7 +11,7 @@ import type { Timer } from "../interfaces/clock.ts";
 import type { Peer, PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { addressFrom, isLoopback } from "../util/address.ts";
 import { disconnectChannel } from "../util/diagnostics-channels.ts";
-import { dial } from "./dial.ts";
+import { dial, hasTimedOut } from "./dial.ts";
 import { FRAME_HEADER_BYTES, frameOf } from "./frame.ts";
 import { KEEP_ALIVE_MS, PEER_LIMITS, type FrameSocket } from "./frame-socket.ts";
 import { greetAsPeer, type Introduced, type PeerResult, type TcpContext } from "./handshake.ts";
@@ -159,7 +159,7 @@ export class TcpPeer {
     } catch (error) {
       if (this.#controllers.get(occasion) !== controller) return true;
       // The port of an ended process refuses at once. After a time-out, the peer may only be busy.
-      if (controller.signal.aborted) this.#ended = undefined;
+      if (hasTimedOut(controller)) this.#ended = undefined;
       // The report already says that there is no connection to this address.
       const problem = messageOf(error).replace(`cannot connect to ${address}: `, "");
       if (this.#isMissed) this.#report(address, problem);
