@@ -5,7 +5,7 @@ import { posix } from "node:path";
 
 const NOT_EXPORTED = "not exported";
 
-/** Names each entry point as programs import it. Otherwise the main one has an empty name, and gets no page. */
+/** Names each entry point as programs import it. Otherwise TypeDoc 0.28.20 gives the main one an empty name, and no page. */
 function nameLikeImports({ converter }) {
   converter.on("createDeclaration", (_, reflection) => {
     if (reflection.parent.isProject()) reflection.name = posix.join("quorate", reflection.name);

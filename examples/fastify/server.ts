@@ -5,7 +5,7 @@ import Fastify from "fastify";
 import { embed } from "quorate";
 import { expiry, seats } from "./shop.ts";
 
-// While it closes, Fastify would otherwise answer with 503, and wait 72 seconds for connections that are kept alive.
+// While it closes, Fastify 5.12 would otherwise answer with 503, and wait 72 seconds for connections that are kept alive.
 const app = Fastify({ return503OnClosing: false });
 app.addHook("onSend", async (_, reply) => void (app.server.listening || reply.header("connection", "close")));
 

@@ -88,8 +88,8 @@ function loadKoffi(): typeof koffiModule {
   try {
     // In this form, tools that collect the files of a deployment find the package.
     const require = createRequire(import.meta.url);
-    // This never runs. It names the binaries for @vercel/nft, which misses them in koffi's loader, and cannot evaluate `process.arch`.
-    // Next.js follows the first form. Nitro runs the tracer without `mixedModules`, and so follows only the second one.
+    // This never runs. It names the binaries for @vercel/nft 1.11, which misses them in koffi's loader, and cannot evaluate `process.arch`.
+    // Next.js follows the first form. Nitro 2.14 runs the tracer without `mixedModules`, and so follows only the second one.
     // oxlint-disable-next-line no-meaningless-void-operator -- The tracer must see this function, and nothing calls it.
     void (() => [
       require.resolve(`@koromix/koffi-${platform()}-${arch()}/${platform()}_${arch()}/koffi.node`),

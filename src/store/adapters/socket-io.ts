@@ -139,7 +139,7 @@ export function socketIoAdapter<Adapter>(
       await hub.delete(this);
     }
 
-    /** Serves all clients at once. The base class serves its own clients later, when the caller may have changed the data. */
+    /** Serves all clients at once. The base class (socket.io-adapter 2.5.9) serves its own clients later, when the caller may have changed the data. */
     override async broadcast(packet: unknown, audience: Audience): Promise<void> {
       const { rooms, except = [], flags } = audience;
       const data = { packet, opts: { rooms: [...rooms], except: [...except], flags } };

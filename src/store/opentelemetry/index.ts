@@ -190,7 +190,7 @@ function messaging(
 /** Starts a span, and returns its context. */
 function open(parent: Context, [name, given]: Description, linked = ROOT_CONTEXT): Context {
   const other = trace.getSpanContext(linked);
-  // Without `root`, Sentry puts all spans that have no parent into one trace.
+  // Without `root`, @sentry/node 11.27 puts all spans that have no parent into one trace.
   const root = trace.getSpan(parent) === undefined;
   const options = { root, links: other ? [{ context: other }] : [], ...given };
   const span = safely(() => trace.getTracer("quorate", version()).startSpan(name, options, parent));

@@ -185,7 +185,10 @@ async function listPrepared(db: PostgresConnection): Promise<readonly Prepared[]
   });
 }
 
-/** Ends all prepared transactions of the database with this id. There are several if participants share the database. */
+/**
+ * Ends all prepared transactions of the database with this id. There are several if participants share the database. `db` must not be a pool:
+ * PostgreSQL 15 also refuses a new connection with `UNDEFINED_OBJECT` if it does not know a setting, which would read as "already ended".
+ */
 async function finish(db: PostgresConnection, verb: Verb, id: string): Promise<void> {
   const failures: unknown[] = [];
   for (const { gid } of (await listPrepared(db)).filter((each) => each.id === id)) {

@@ -34,7 +34,7 @@ test("texts and bytes of each length are decoded unchanged", () => {
   expect(texts.filter(isChanged).map(({ length }) => length)).toEqual([]);
 });
 
-// That decoder can return wrong texts; see findings/msgpackr-wrong-text-while-thread-starts.sh.
+// That decoder (msgpackr-extract 3.0.7) can return wrong texts while another thread loads it.
 test("the native decoder of msgpackr is not used, even if the service has loaded it", async () => {
   const calls = await outputOf(`
     import { createRequire } from "node:module";

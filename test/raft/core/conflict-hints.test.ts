@@ -121,6 +121,7 @@ test("rule 32: the logs of a leader and a follower match after at most one more 
 test("rule 32: the logs of a leader and a follower match although messages are lost, duplicated and reordered", async () => {
   expect.hasAssertions();
   await fc.assert(
+    // Without `minLength`, most iterators of fast-check 5.0.1 end after a few values.
     fc.property(meetings, fc.iterator(fc.nat(100), { minLength: Infinity }), (meeting, choices) => {
       const { a, b } = servers(meeting);
       const choose = (): number => choices.next().value ?? 0;

@@ -161,6 +161,7 @@ describe("tables are ordered maps that change together", () => {
   test("durable tables on a disk that loses unsynced batches", async () => {
     const actions = fc.array(action, { maxLength: 60 });
     await fc.assert(
+      // Without `minLength`, most iterators of fast-check 5.0.1 end after a few values.
       fc.property(actions, fc.iterator(fc.nat(5), { minLength: Infinity }), async (steps, kept) => {
         const disk = new TestDisk();
         const open = async (): Promise<Opened & { readonly index: number }> => {

@@ -183,7 +183,7 @@ export class Clients {
 
   async #connectAll(count: number): Promise<readonly RudeClient[]> {
     const clients: RudeClient[] = [];
-    // Node accepts one connection per turn (findings/node-accepts-one-connection-per-turn.sh), and a handshake has a time limit.
+    // Node 24.16 (libuv 1.52) accepts one connection per turn of the event loop, and a handshake has a time limit.
     await forEach(count, async () => clients.push(await this.connect()), 4);
     return clients;
   }
