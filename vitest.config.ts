@@ -18,7 +18,7 @@ const TIERS: Readonly<Record<string, string[]>> = {
 
 /** These tests are in no tier, because they build another commit, install packages, need other programs or take an hour. */
 const SEPARATE = [
-  "test/package/{frameworks,installed,installed-plain}.test.ts",
+  "test/package/{frameworks,installed,installed-keyv,installed-plain}.test.ts",
   "test/{sim/playground,tools/dashboard}/browser.test.ts",
   "test/system/acceptance/{commands,embedded-service,indexes,large-values,memory,s3}.test.ts",
   "test/system/{acceptance/http,acceptance/postgres,acceptance/upgrade,kubernetes,windows}/**",

@@ -1,11 +1,9 @@
-/** Tests the store for Keyv, also with its official suite and with cache-manager. */
+/** Tests the store for Keyv, also with cache-manager. `test/package/installed-keyv.test.ts` runs the official suite. */
 
-import keyvTestSuite, { keyvIteratorTests } from "@keyv/test-suite";
 import { createCache } from "cache-manager";
 import { Keyv as Keyv6 } from "keyv";
 import { Keyv } from "keyv-5";
-import * as vitest from "vitest";
-import { afterAll, describe, expect, onTestFinished, test, vi } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { keyvStore } from "../../../src/store/adapters/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 import { entriesOf, testVersion } from "./keyv-versions.ts";
@@ -16,18 +14,6 @@ describe.each([
   [6, Keyv6],
 ] as const)("Keyv %i", (version, Class) => {
   testVersion(version, Class);
-
-  // The suite for Keyv 6 is not published.
-  describe("the official suite of Keyv 5", async () => {
-    const db = await testCluster();
-    afterAll(() => db.close());
-    // Keyv 6 has changed this result for all stores.
-    const changed = version === 6 ? /deleteMany.*nonexistent/ : undefined;
-    const register: (name: string, run: () => unknown) => void = test;
-    const it = (name: string, run: () => unknown) => changed?.test(name) || register(name, run);
-    for (const tests of [keyvTestSuite, keyvIteratorTests])
-      tests({ ...vitest, it } as never, Class, () => keyvStore(db));
-  });
 });
 
 test("store rule 185: the calls of a store take effect in their order, also after one has failed", async () => {
