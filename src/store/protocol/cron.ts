@@ -173,7 +173,12 @@ class LocalTimes {
   }
 }
 
-/** Converts between moments and the local times of a time zone. Local times are in milliseconds, as in `LocalTimes`. */
+/**
+ * Converts between moments and the local times of a time zone. Local times are in milliseconds, as in `LocalTimes`.
+ *
+ * `Temporal` would be shorter. But in Node 26.15 it refuses zones that a stored schedule can have, such as "SystemV/EST5EDT", and some builds
+ * of Node lack it, such as 26.10 from conda-forge.
+ */
 class TimeZone {
   readonly #format: Intl.DateTimeFormat;
   /** Caches the offset from UTC at the start of each UTC day, because a `DateTimeFormat` is slow. */

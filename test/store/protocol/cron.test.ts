@@ -19,6 +19,16 @@ function occurrences(expression: string, timeZone: string, after: string, count 
   return found;
 }
 
+test.each([
+  ["BST", ["2026-04-25 06:00", "2026-04-26 06:00"]],
+  ["SystemV/EST5EDT", ["2026-04-25 17:00", "2026-04-26 16:00"]],
+])(
+  "a stored schedule occurs in the zone %s, which Intl knows and Temporal does not",
+  (zone, expected) => {
+    expect(occurrences("0 12 * * *", zone, "2026-04-25 00:00")).toEqual(expected);
+  },
+);
+
 describe("store rule 61: a local time that is skipped when clocks change runs right after the gap", () => {
   test.each([
     ["30 2 * * *", "Europe/Berlin", "2026-03-28 12:00", ["2026-03-29 01:00", "2026-03-30 00:30"]],
