@@ -155,9 +155,12 @@ export function isRaftError<Code extends RaftErrorCode = RaftErrorCode>(
   return code === undefined ? found?.startsWith("RAFT_") === true : found === code;
 }
 
-/** Returns whether a value is an error. `instanceof` is not enough: Jest runs this code in a context of `node:vm`, and Node's errors come from outside. */
+/**
+ * Returns whether a value is an error. `instanceof` is not enough: Jest runs this code in a context of `node:vm`, and Node's errors come from
+ * outside. `Error.isError` is not enough either: it refuses objects that only inherit from `Error`, and in Bun 1.5 a `DOMException`.
+ */
 export function isError(value: unknown): value is Error {
-  return value instanceof Error || Object.prototype.toString.call(value) === "[object Error]";
+  return value instanceof Error || Error.isError(value);
 }
 
 /** Returns the code of an error, such as `ENOENT`. Returns `undefined` for other thrown values. */

@@ -224,7 +224,10 @@ interface Layout {
   readonly isOptional: readonly boolean[];
 }
 
-/** V8 is several times faster if the code spells out the name of each field. So this code is generated, unless the process forbids that. */
+/**
+ * V8 is about ten times faster if the code spells out the name of each field. So this code is generated, unless that is forbidden, as by the
+ * playground's content security policy or by `--disallow-code-generation-from-strings`.
+ */
 function layoutOf(rules: Rules): Layout {
   const names = Object.keys(rules);
   const isOptional = Object.values(rules).map((rule) => rule("", undefined).length === 0);

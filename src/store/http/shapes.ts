@@ -110,8 +110,7 @@ export function object<All extends Shapes>(all: All, title?: string): Shape<Obje
       const json: Record<string, unknown> = {};
       for (const [field, shape] of entries) {
         const given: unknown = Reflect.get(value, field);
-        if (field === "value" && given instanceof Uint8Array)
-          json["bytes"] = Buffer.from(given).toString("base64");
+        if (field === "value" && given instanceof Uint8Array) json["bytes"] = given.toBase64();
         else if (given !== undefined) json[field] = shape.write(given);
       }
       return json;

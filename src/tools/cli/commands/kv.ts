@@ -264,7 +264,7 @@ function consistencyOf(isLocal: boolean): { readonly consistency: "linearizable"
 }
 
 function textOf(value: PlainValue): string {
-  if (value instanceof Uint8Array) return Buffer.from(value).toString("base64");
+  if (value instanceof Uint8Array) return value.toBase64();
   return typeof value === "string" ? value : valueToJson(value);
 }
 
