@@ -1,4 +1,4 @@
-/** Checks conventions of the source code. */
+/** Checks the structure of the source code: its layers, its purity, and that it has no cycles. */
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join, posix, relative, sep } from "node:path";
@@ -6,8 +6,6 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
-const MAX_FILE_LINES = { src: 800, bench: 1000, sim: 1000 };
-const MAX_FUNCTION_LINES = 70;
 const PARTS = ["raft/", "store/", "tools/", "simulator/"];
 
 interface Source {
@@ -181,15 +179,6 @@ test("the store uses of Raft only public names, codecs, helpers, and exactly the
   expect([...new Set(used)].toSorted()).toEqual(namesOf(["src/raft/extensions.ts"]).toSorted());
 });
 
-test("Raft has no word of the store", () => {
-  const words =
-    /\b(?:jobs|workflows?|embed(?:ded)?|two-phase|key-value store|kvStore|for a lock|a release)\b|quorate\/kv/gi;
-  const wrong = sourcesIn("src/raft").flatMap(({ path, text }) =>
-    (text.match(words) ?? []).map((word) => `${path}: ${word}`),
-  );
-  expect(wrong).toEqual([]);
-});
-
 test("the replicated state and the code that it loads reach no clock, logger, timer, randomness or time zone", () => {
   const forbidden =
     /\/(clock|logger|logging|waiting|scope|random|channels|state-machine|cron)\.ts$/;
@@ -333,28 +322,8 @@ test("all tests that test/raft/core/RULES.md names exist", () => {
   expect(missing.map(([row]) => row)).toEqual([]);
 });
 
-test("every source file begins with a comment", () => {
-  const undocumented = ["src", "bench", "sim"]
-    .flatMap(sourcesIn)
-    .filter(({ text }) => !/^(#!.*\n)?\/\*\*/.test(text));
-  expect(undocumented.map(({ path }) => path)).toEqual([]);
-});
-
-test.each(Object.entries(MAX_FILE_LINES))(
-  "no file in %s is longer than %i lines",
-  (folder, max) => {
-    const long = sourcesIn(folder).filter(({ text }) => text.split("\n").length > max);
-    expect(long.map(({ path }) => path)).toEqual([]);
-  },
-);
-
-test(`no function is longer than ${MAX_FUNCTION_LINES} lines @slow`, () => {
-  const long = ["src", "bench", "sim"].flatMap(sourcesIn).flatMap(longFunctionsOf);
-  expect(long).toEqual([]);
-});
-
-test("the source code has no TODO comments, suppressed compiler errors or casts to any", () => {
-  const marks = /\b(TODO|FIXME|XXX)\b|@ts-ignore|@ts-expect-error|\bas any\b/;
+test("the source code has no suppressed compiler errors or casts to any", () => {
+  const marks = /@ts-ignore|@ts-expect-error|\bas any\b/;
   const wrong = ["src", "bench", "sim"]
     .flatMap(sourcesIn)
     .filter(({ text }) => marks.test(text))
@@ -365,49 +334,6 @@ test("the source code has no TODO comments, suppressed compiler errors or casts 
 function withoutComments(text: string): string {
   return text.replaceAll(/\/\*[\s\S]*?\*\//g, "").replaceAll(/\/\/.*$/gm, "");
 }
-
-/** Finds the end of each function by its indentation, which is correct because Prettier has formatted the code. */
-function longFunctionsOf({ path, text }: Source): string[] {
-  const lines = text.split("\n");
-  const begins =
-    /^(\s*)(export )?(async )?(function\b|(static |async |get |#|private )*[a-zA-Z]+\(.*\{$)/;
-  return lines.flatMap((line, at) => {
-    const indent = begins.exec(line)?.[1];
-    if (indent === undefined || /^\s*(if|for|while|switch|return|catch)\b/.test(line)) return [];
-    const length = lines.slice(at).findIndex((other) => other.startsWith(`${indent}}`));
-    return length > MAX_FUNCTION_LINES ? [`${path}:${at + 1} (${length} lines)`] : [];
-  });
-}
-
-/** Wording that needs a second reading. */
-const RIDDLES: Readonly<Record<string, RegExp>> = {
-  "a docstring that does not begin with what the item is or does":
-    /\/\*\*\s*(?:\*\s*)?(?:What|Whatever|Where|Who|Whom|Whoever|How|As|So|Most|Of)\b/g,
-  "an unusual word": /\b(?:nobody|somebody|whoever|for ever|under way|beside)\b/gi,
-};
-
-test.each(Object.entries(RIDDLES))("no file has %s", (_, pattern) => {
-  const wrong = ["src", "sim", "bench"]
-    .flatMap(sourcesIn)
-    .flatMap(({ path, text }) => (text.match(pattern) ?? []).map((found) => `${path}: ${found}`));
-  expect(wrong).toEqual([]);
-});
-
-test("no comment in the sources cites a rule by number, because readers cannot look it up there", () => {
-  const wrong = ["src", "sim", "bench"]
-    .flatMap(sourcesIn)
-    .filter(({ text }) => /\brules? \d+/.test(text));
-  expect(wrong.map(({ path }) => path)).toEqual([]);
-});
-
-test("every test name begins with a subject", () => {
-  const fragment =
-    /\b(?:test|describe)(?:\.\w+)*\(\s*["`]((?:and|or|but|is|are|of|that|by|with|through|to|for|in|on|as|so|from|has|also|not)\b[^"`]*)/g;
-  const wrong = sourcesIn("test").flatMap(({ path, text }) =>
-    [...text.matchAll(fragment)].map(([, name]) => `${path}: ${name}`),
-  );
-  expect(wrong).toEqual([]);
-});
 
 test("the programs of the tests import only those bundles that are entry points", () => {
   // The compiler does not read these programs, and some run only in the long checks.

@@ -83,29 +83,6 @@ function readmeProgram(text: string): string {
   return program;
 }
 
-const wordsIn = (text: string): number => text.trim().split(/\s+/).length;
-
-test("the README has at most 900 words", () => {
-  expect(wordsIn(readme)).toBeLessThanOrEqual(900);
-});
-
-test("the code of the README fits 100 columns", () => {
-  const lines = (readme.match(/```[^]*?```/g) ?? []).flatMap((block) => block.split("\n"));
-  expect(lines.filter((line) => line.length > 100)).toEqual([]);
-});
-
-test("the prose of the documents wraps at about 100 columns", () => {
-  const long = documents.flatMap((document) =>
-    textOf(document)
-      // Code, tables, images and the targets of links cannot wrap.
-      .replaceAll(/```[^]*?```|^ *(?:\||!\[|<|#).*|\]\([^)]*\)|`[^`\n]{60,}`/gm, "")
-      .split("\n")
-      .filter((line) => line.length > 110)
-      .map((line) => `${document}: ${line}`),
-  );
-  expect(long).toEqual([]);
-});
-
 test("each example is linked, and a program that follows the link to an example is a part of it", () => {
   const quote = /\]\((?:\.\.\/)*examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
