@@ -12,7 +12,7 @@ const THREAD = "src/store/embed/thread-main.js";
 /** `embed` loads this module later, and `connect` never does. */
 const SUPERVISOR = "src/store/embed/supervisor.js";
 /** `replicate` loads this module later. */
-const REPLICA = "src/raft/replicate/replica.js";
+const REPLICA = "src/replicate/member/replica.js";
 /** As an entry point, this module stays in its folder, next to its page. */
 const REPORT = "sim/simulator/report/report-page.js";
 /** `quorate sim` and `quorate bench`, and the modules that they load by path in other threads and processes. */

@@ -130,7 +130,7 @@ export type { PlainValue, Plain } from "./store/protocol/values.ts";
 
 export { isRefusal, Refusal } from "./raft/util/refusal.ts";
 export type { CallOptions, ReadOptions } from "./raft/client/options.ts";
-export type { LogIndex } from "./raft/core/types.ts";
+export type { LogIndex } from "./core/types.ts";
 export { isRaftError, RaftError } from "./raft/errors.ts";
 export type { DataIssue, ErrorCodes, LeaderHint, Outcome, RaftErrorCode } from "./raft/errors.ts";
 export type { Logger } from "./raft/interfaces/logger.ts";

@@ -235,7 +235,7 @@ test("the imports in raft/node and raft/cluster run one way, also if each of the
 test("the core uses no clock, timers, promises, randomness or Node modules", () => {
   const impure =
     /\b(Date|Math\.random|setTimeout|setInterval|setImmediate|process\.|Promise|await|async)\b|node:/;
-  const wrong = sourcesIn("src/raft/core").flatMap(({ path, text }) =>
+  const wrong = sourcesIn("src/core").flatMap(({ path, text }) =>
     withoutComments(text)
       .split("\n")
       .filter((line) => impure.test(line))
@@ -291,7 +291,7 @@ function citationsOf(name: string): readonly { readonly path: string; readonly n
 }
 
 test.each([
-  ["test/raft/core/RULES.md", "(?<!store |embedding |http |two-phase )\\brules?"],
+  ["test/core/RULES.md", "(?<!store |embedding |http |two-phase )\\brules?"],
   ["test/store/embed/RULES.md", "embedding rules?"],
   ["test/store/http/RULES.md", "http rules?"],
   ["test/store/RULES.md", "store rules?"],
@@ -311,13 +311,13 @@ test.each([
   expect(rulesIn(list).filter((number) => !cited.has(number))).toEqual([]);
 });
 
-test("all tests that test/raft/core/RULES.md names exist", () => {
-  const rules = readFileSync(join(root, "test/raft/core/RULES.md"), "utf8");
+test("all tests that test/core/RULES.md names exist", () => {
+  const rules = readFileSync(join(root, "test/core/RULES.md"), "utf8");
   const rows = [...rules.matchAll(/^\| .* \| +([./\w-]+): (.*?) +\|$/gm)];
   expect(rows).toHaveLength(33);
   const missing = rows.filter(
     ([, file = "", name = ""]) =>
-      !readFileSync(join(root, "test/raft/core", `${file}.test.ts`), "utf8").includes(name),
+      !readFileSync(join(root, "test/core", `${file}.test.ts`), "utf8").includes(name),
   );
   expect(missing.map(([row]) => row)).toEqual([]);
 });

@@ -9,7 +9,7 @@ import { pathToFileURL } from "node:url";
 import { Rng } from "../../sim/simulator/util/random.ts";
 import { messageOf } from "../../src/raft/errors.ts";
 import type { Replicated, Storage, Transport } from "../../src/raft/index.ts";
-import type { AnyCommands } from "../../src/raft/definition/definition.ts";
+import type { AnyCommands } from "../../src/replicate/definition/definition.ts";
 import { orReject } from "../../src/raft/util/promises.ts";
 import { isRefusal } from "../../src/raft/util/refusal.ts";
 import { blockTurns } from "../load/busy-loop.ts";

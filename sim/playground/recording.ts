@@ -1,8 +1,8 @@
 /** Runs a schedule of the profile `raft`, and adds the events that a picture needs to its trace. It only reads, so no hash changes. */
 
-import { nameOf } from "../../src/raft/core/bootstrap.ts";
-import { configurationOf, type RaftState } from "../../src/raft/core/state.ts";
-import type { Entry, Role, TermRun } from "../../src/raft/core/types.ts";
+import { nameOf } from "../../src/core/bootstrap.ts";
+import { configurationOf, type RaftState } from "../../src/core/state.ts";
+import type { Entry, Role, TermRun } from "../../src/core/types.ts";
 import { runLiveness } from "../simulator/cluster/liveness.ts";
 import type { Outcome } from "../simulator/cluster/outcome.ts";
 import type { SimProcess } from "../simulator/cluster/process.ts";

@@ -1,6 +1,6 @@
 /** The words in which lessons and bugs are written: actions at times, and statements about a picture. */
 
-import type { Role } from "../../src/raft/core/types.ts";
+import type { Role } from "../../src/core/types.ts";
 import type { Action, MessageType } from "../simulator/schedule/action.ts";
 import type { CallType, Schedule } from "../simulator/schedule/schedule.ts";
 import { termIn, type Picture } from "./picture.ts";

@@ -2,8 +2,12 @@
 
 import { isRaftError } from "../../src/raft/errors.ts";
 import type { StateMachine } from "../../src/raft/interfaces/state-machine.ts";
-import { resultFrom } from "../../src/raft/definition/commands.ts";
-import { definitionRules, REQUIRED, versionsOf } from "../../src/raft/definition/definition.ts";
+import { resultFrom } from "../../src/replicate/definition/commands.ts";
+import {
+  definitionRules,
+  REQUIRED,
+  versionsOf,
+} from "../../src/replicate/definition/definition.ts";
 import type {
   AllCommands,
   AnyDefinition,
@@ -11,9 +15,9 @@ import type {
   CommandInfo,
   CommandsOf,
   StatesOf,
-} from "../../src/raft/definition/definition.ts";
-import { stateMachineOf } from "../../src/raft/definition/json-state.ts";
-import type { StateReadOptions } from "../../src/raft/replicate/options.ts";
+} from "../../src/replicate/definition/definition.ts";
+import { stateMachineOf } from "../../src/replicate/definition/json-state.ts";
+import type { StateReadOptions } from "../../src/replicate/member/options.ts";
 import { callRules, checkOptions, group } from "../../src/raft/util/check-options.ts";
 import {
   isObject,

@@ -1,7 +1,7 @@
 /** Describes the first difference between two values, two snapshots or two runs. */
 
 import { isDeepStrictEqual } from "node:util";
-import { kindOf, stepOf } from "../../src/raft/definition/values.ts";
+import { kindOf, stepOf } from "../../src/raft/codec/values.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
 import { returnText, stamp } from "../simulator/report/story.ts";
 import { bytesText, valueText } from "./operation.ts";

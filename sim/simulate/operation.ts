@@ -1,17 +1,17 @@
 /** The requests of a simulated client, and functions that format and copy their values. */
 
 import { inspect } from "node:util";
-import { commandFrom, isCommandName, MARK } from "../../src/raft/definition/commands.ts";
+import { commandFrom, isCommandName, MARK } from "../../src/replicate/definition/commands.ts";
 import type {
   AnyDefinition,
   CallArguments,
   CommandInfo,
   CommandResult,
-} from "../../src/raft/definition/definition.ts";
-import { withBareState } from "../../src/raft/definition/draft/views.ts";
-import { copyOf, toText, type DeepReadonly } from "../../src/raft/definition/values.ts";
+} from "../../src/replicate/definition/definition.ts";
+import { withBareState } from "../../src/replicate/draft/views.ts";
+import { copyOf, toText, type DeepReadonly } from "../../src/raft/codec/values.ts";
 import type { NodeReadOptions } from "../../src/raft/node/call.ts";
-import type { StateReadOptions } from "../../src/raft/replicate/options.ts";
+import type { StateReadOptions } from "../../src/replicate/member/options.ts";
 import type { ClientOperation } from "../simulator/engine/trace.ts";
 
 /** These calls take and return the same values as those of `replicate`. The simulator chooses their time limits. */

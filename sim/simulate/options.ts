@@ -28,7 +28,11 @@ import type {
   LedCluster,
   StateMachine,
 } from "../../src/raft/interfaces/state-machine.ts";
-import type { AnyDefinition, CommandsOf, StatesOf } from "../../src/raft/definition/definition.ts";
+import type {
+  AnyDefinition,
+  CommandsOf,
+  StatesOf,
+} from "../../src/replicate/definition/definition.ts";
 import { moduleRule } from "../../src/store/protocol/define-module.ts";
 import { PROFILES } from "../simulator/schedule/schedule.ts";
 import type { ActionType, FaultProfile } from "../simulator/schedule/action.ts";

@@ -33,33 +33,33 @@ export { retryDelay } from "./client/options.ts";
 export { PROTOCOL_VERSION } from "./protocol/responses.ts";
 
 // Reads through a member in the same process, which confirms the leader for its client.
-export { termToConfirm } from "./core/read-index.ts";
-export { clusterUidOf } from "./core/state.ts";
-export type { Confirmation } from "./core/types.ts";
+export { termToConfirm } from "../core/read-index.ts";
+export { clusterUidOf } from "../core/state.ts";
+export type { Confirmation } from "../core/types.ts";
 
 // Tables: loading from them, and reading them in a snapshot or in a second thread.
 export type { MirrorUpdate, TableFeed, TableMemory, TableReader } from "./interfaces/tables.ts";
-export { LevelHost } from "./tables/level-host.ts";
-export { hostedTables } from "./tables/level.ts";
-export { loadWhenOpen } from "./tables/load-when-open.ts";
-export { Mirror } from "./tables/mirror.ts";
-export { recordsInSnapshot } from "./tables/records.ts";
-export type { StoreReader } from "./tables/records.ts";
+export { LevelHost } from "../tables/leveldb/level-host.ts";
+export { hostedTables } from "../tables/leveldb/level.ts";
+export { loadWhenOpen } from "../tables/load-when-open.ts";
+export { Mirror } from "../tables/mirror.ts";
+export { recordsInSnapshot } from "../tables/records.ts";
+export type { StoreReader } from "../tables/records.ts";
 
 // The conversion of the records that an earlier build has written.
 export type { RecordMigration, RecordMigrations } from "./interfaces/tables.ts";
-export { renamed } from "./migrations/names.ts";
-export type { Renames } from "./migrations/names.ts";
+export { renamed } from "../migrations/names.ts";
+export type { Renames } from "../migrations/names.ts";
 
 // The steps with which `replicate` runs a member in a service.
-export { STATE, verifyFormat } from "./replicate/data-folder.ts";
-export { withIdentity } from "./replicate/identity.ts";
-export { keepMemberInfo, logStart, SharedFolder } from "./replicate/member-info.ts";
-export type { MemberInfo, ObservedNode } from "./replicate/member-info.ts";
-export { limitOfClose, serviceSettingsOf } from "./replicate/options.ts";
-export type { ServiceSettings } from "./replicate/options.ts";
-export { prepareFolder } from "./replicate/prepare-folder.ts";
+export { STATE, verifyFormat } from "../replicate/member/data-folder.ts";
+export { withIdentity } from "../replicate/member/identity.ts";
+export { keepMemberInfo, logStart, SharedFolder } from "../replicate/member/member-info.ts";
+export type { MemberInfo, ObservedNode } from "../replicate/member/member-info.ts";
+export { limitOfClose, serviceSettingsOf } from "../replicate/member/options.ts";
+export type { ServiceSettings } from "../replicate/member/options.ts";
+export { prepareFolder } from "../replicate/member/prepare-folder.ts";
 export { Security } from "./transport/authentication.ts";
 
 // Random numbers that a test can repeat.
-export { draw, seedFrom } from "./core/state.ts";
+export { draw, seedFrom } from "../core/state.ts";

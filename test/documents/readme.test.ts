@@ -744,7 +744,7 @@ test("the functions and tests in the Figure 2 table exist", () => {
     for (const [, names = "", file = ""] of where.matchAll(
       /((?:`\w+`(?:, )?)+) \(([^)]+\.ts)\)/g,
     )) {
-      const source = readFileSync(join(root, "src/raft/core", file), "utf8");
+      const source = readFileSync(join(root, "src/core", file), "utf8");
       for (const [, name] of names.matchAll(/`(\w+)`/g)) {
         expect(source, `${name} of "${line}"`).toMatch(
           new RegExp(`^(export )?(function|class) ${name}\\b`, "m"),

@@ -2,7 +2,7 @@
 
 import { decode, encode } from "../../src/raft/codec/msgpack.ts";
 import { decodeEntries, encodeEntries } from "../../src/raft/codec/log-entries.ts";
-import type { Configuration, Entry } from "../../src/raft/core/types.ts";
+import type { Configuration, Entry } from "../../src/core/types.ts";
 import { RaftError } from "../../src/raft/errors.ts";
 import type { MemberStatus } from "../../src/raft/interfaces/members.ts";
 import type { PeerMessage } from "../../src/raft/interfaces/transport.ts";

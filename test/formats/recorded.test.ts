@@ -24,7 +24,7 @@ import { BackupSender } from "../../src/raft/server/backup-sender.ts";
 import { fileStorage } from "../../src/raft/storage/file-storage.ts";
 import { HEADER_BYTES, recordAt, seedOf } from "../../src/raft/storage/log/format.ts";
 import type { Change } from "../../src/raft/storage/log/format.ts";
-import { memoryTables } from "../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../src/tables/memory.ts";
 import { MemoryNetwork } from "../../src/raft/transport/memory.ts";
 import { createToken } from "../../src/raft/transport/tokens.ts";
 import { version as currentVersion } from "../../src/raft/util/environment.ts";

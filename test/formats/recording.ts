@@ -15,7 +15,7 @@ import { defineModule, table } from "../../src/store/protocol/define-module.ts";
 import { unpackQuery } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { decodeSessionCommand } from "../../src/raft/codec/sessions.ts";
-import { decodeSnapshot } from "../../src/raft/tables/records.ts";
+import { decodeSnapshot } from "../../src/tables/records.ts";
 import { ManualTimers } from "../support/manual-clock.ts";
 
 /** This folder has a subfolder for each recorded version. */

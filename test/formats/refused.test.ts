@@ -6,7 +6,7 @@
 import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, expect, test } from "vitest";
-import { verifyFormat } from "../../src/raft/replicate/data-folder.ts";
+import { verifyFormat } from "../../src/replicate/member/data-folder.ts";
 import { embed } from "../../src/index.ts";
 import { fileStorage, MemoryNetwork, RaftNode } from "../../src/raft/index.ts";
 import { storeIn } from "../../src/store/embed/member.ts";

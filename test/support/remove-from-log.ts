@@ -1,6 +1,6 @@
 /** Removes a member by changing a log, for tests that need a removed member but no cluster that removes it. */
 
-import type { Member } from "../../src/raft/core/types.ts";
+import type { Member } from "../../src/core/types.ts";
 import type { Storage } from "../../src/raft/interfaces/storage.ts";
 
 /** Appends the committed removal of the member `removed` to the log of the member `name`. */

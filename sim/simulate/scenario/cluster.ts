@@ -1,6 +1,6 @@
 /** The cluster that the script of a scenario controls. Each fault is one of the simulator's own. */
 
-import { nameOf } from "../../../src/raft/core/bootstrap.ts";
+import { nameOf } from "../../../src/core/bootstrap.ts";
 import { isRaftError, RaftError, rejection } from "../../../src/raft/errors.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import {

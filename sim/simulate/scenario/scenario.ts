@@ -1,14 +1,14 @@
 /** `scenario` runs a user's script on the simulator's cluster, with the applications and the checks of `simulate`. */
 
-import { membersOf, nextConfiguration } from "../../../src/raft/core/membership.ts";
+import { membersOf, nextConfiguration } from "../../../src/core/membership.ts";
 import { messageOf, rejection } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type {
   AllCommands,
   AnyDefinition,
   StatesOf,
-} from "../../../src/raft/definition/definition.ts";
-import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
+} from "../../../src/replicate/definition/definition.ts";
+import { stateMachineOf } from "../../../src/replicate/definition/json-state.ts";
 import type { RaftTuning, SnapshotPolicy } from "../../../src/raft/node/options.ts";
 import {
   anyFunction,

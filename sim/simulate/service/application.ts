@@ -7,8 +7,8 @@ import { tablesIn as declaredIn } from "../../../src/store/protocol/define-modul
 import type { Module } from "../../../src/store/protocol/define-module.ts";
 import { runWithTimeLimit } from "../../../src/store/member/modules/time-limit.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import { askingTwice, withTimeAndRandom } from "../../../src/store/testing/replaced-globals.ts";
 import { isObject } from "../../../src/raft/util/check-options.ts";
 import type {

@@ -4,7 +4,7 @@
 
 import type { ApplicationChecks } from "../../simulator/safety/application-checks.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import { messageOf, rejection, type RaftError } from "../../../src/raft/errors.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import type {
@@ -15,11 +15,11 @@ import type {
 } from "../../simulator/cluster/application.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import { Runs } from "../../simulator/raft/runs.ts";
-import { hasMark } from "../../../src/raft/definition/entries.ts";
+import { hasMark } from "../../../src/replicate/definition/entries.ts";
 import { ClientChecks, type ProposedFor } from "./client-checks.ts";
-import { MARK } from "../../../src/raft/definition/commands.ts";
-import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
-import type { Machine } from "../../../src/raft/definition/machine.ts";
+import { MARK } from "../../../src/replicate/definition/commands.ts";
+import { stateMachineOf } from "../../../src/replicate/definition/json-state.ts";
+import type { Machine } from "../../../src/replicate/definition/machine.ts";
 import { codeFor } from "../../simulator/cluster/rollout.ts";
 import { definitionWorkload } from "../definition.ts";
 import { DefinitionChecks, innerOf } from "./definition-checks.ts";

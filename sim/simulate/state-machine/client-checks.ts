@@ -6,7 +6,7 @@
  * as the order of operations.
  */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Ghost } from "../../simulator/safety/ghost.ts";
 import type { MachineChecks } from "./machine-checks.ts";

@@ -2,12 +2,16 @@
 
 import { inspect } from "node:util";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
-import type { Report } from "../../../src/raft/definition/coordinator.ts";
-import { commandFrom, describeThrown, MARK } from "../../../src/raft/definition/commands.ts";
-import type { AnyDefinition, AnyRun, Version } from "../../../src/raft/definition/definition.ts";
-import { bufferOf, hasMark, linesOf, partOf } from "../../../src/raft/definition/entries.ts";
-import type { Machine } from "../../../src/raft/definition/machine.ts";
-import { toText } from "../../../src/raft/definition/values.ts";
+import type { Report } from "../../../src/replicate/definition/coordinator.ts";
+import { commandFrom, describeThrown, MARK } from "../../../src/replicate/definition/commands.ts";
+import type {
+  AnyDefinition,
+  AnyRun,
+  Version,
+} from "../../../src/replicate/definition/definition.ts";
+import { bufferOf, hasMark, linesOf, partOf } from "../../../src/replicate/definition/entries.ts";
+import type { Machine } from "../../../src/replicate/definition/machine.ts";
+import { toText } from "../../../src/raft/codec/values.ts";
 import { format } from "../../../src/raft/util/check-options.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import type { SeenRun } from "../../simulator/raft/runs.ts";

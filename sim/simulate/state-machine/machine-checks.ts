@@ -9,13 +9,13 @@
 import type { AppliedBatch } from "../../simulator/safety/application-checks.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
 import { isDeepStrictEqual } from "node:util";
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Ghost, NodeView } from "../../simulator/safety/ghost.ts";
 import { checkCommitted } from "../../simulator/safety/applied.ts";
 import { innerOf, stateText } from "./definition-checks.ts";
-import { fromText } from "../../../src/raft/definition/values.ts";
+import { fromText } from "../../../src/raft/codec/values.ts";
 import { isObject } from "../../../src/raft/util/check-options.ts";
 import { differenceText, pathDifference } from "../difference.ts";
 import { digestOf } from "./digest.ts";

@@ -8,15 +8,15 @@
 
 import { inspect } from "node:util";
 import { deserialize, serialize } from "node:v8";
-import { describeThrown, lineOf } from "../../../src/raft/definition/commands.ts";
-import { fieldsOf, upgraded, versionOf } from "../../../src/raft/definition/definition.ts";
+import { describeThrown, lineOf } from "../../../src/replicate/definition/commands.ts";
+import { fieldsOf, upgraded, versionOf } from "../../../src/replicate/definition/definition.ts";
 import type {
   AnyDefinition,
   CommandInfo,
   Version,
-} from "../../../src/raft/definition/definition.ts";
-import { copy } from "../../../src/raft/definition/draft/copier.ts";
-import { copyOf, kindOf, stepOf } from "../../../src/raft/definition/values.ts";
+} from "../../../src/replicate/definition/definition.ts";
+import { copy } from "../../../src/replicate/draft/copier.ts";
+import { copyOf, kindOf, stepOf } from "../../../src/raft/codec/values.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { differenceText } from "../difference.ts";

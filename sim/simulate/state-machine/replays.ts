@@ -4,7 +4,7 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { GoldenLog } from "../../simulator/safety/ghost.ts";
 import { kept, valueText } from "../operation.ts";

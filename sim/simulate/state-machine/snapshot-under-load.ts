@@ -5,7 +5,7 @@
  * steps of a large state.
  */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { GoldenLog } from "../../simulator/safety/ghost.ts";
 

@@ -5,10 +5,10 @@
  */
 
 import type { ApplicationChecks } from "../safety/application-checks.ts";
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { NodeOptions, RaftNode } from "../../../src/raft/node/node.ts";
-import type { StoreReader, TableStore } from "../../../src/raft/tables/records.ts";
+import type { StoreReader, TableStore } from "../../../src/tables/records.ts";
 import type { ClientNetwork } from "../network/client-link.ts";
 import type { Excuses } from "../safety/excuses.ts";
 import type { Ghost } from "../safety/ghost.ts";

@@ -1,7 +1,7 @@
 /** The damage budget of a cluster: damage within it loses no committed entry and leaves a quorum of intact disks. */
 
 import { damages as isLostBy, type Damage } from "../engine/trace.ts";
-import type { NodeId } from "../../../src/raft/core/types.ts";
+import type { NodeId } from "../../../src/core/types.ts";
 import { isQuorum, type Ghost } from "../safety/ghost.ts";
 
 /**

@@ -6,7 +6,7 @@
  * - The links of the leader lose large messages, or one kind of message, for good. The others go on without it (`calls-answered`).
  */
 
-import type { RaftState } from "../../../src/raft/core/state.ts";
+import type { RaftState } from "../../../src/core/state.ts";
 import type { PeerLink } from "../network/network.ts";
 import { configurationIn, isQuorum } from "../safety/ghost.ts";
 import { SMALL_BYTES } from "../schedule/action.ts";

@@ -1,6 +1,6 @@
 /** The parts of a simulation that faults act on, and the effect of a fault. */
 
-import type { Entry, LogIndex } from "../../../src/raft/core/types.ts";
+import type { Entry, LogIndex } from "../../../src/core/types.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";
 import type { Damage } from "../engine/trace.ts";
 import type { ClientNetwork } from "../network/client-link.ts";

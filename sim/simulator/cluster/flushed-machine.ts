@@ -1,7 +1,7 @@
 /** A wrapper for a durable state machine whose snapshots could see only what it has flushed, like a second connection to SQLite. */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
-import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
+import { loadWhenOpen } from "../../../src/tables/load-when-open.ts";
 import { wrapped } from "./wrapped-machine.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 

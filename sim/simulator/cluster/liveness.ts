@@ -7,8 +7,8 @@
  * change it on request (`transfer-succeeds`). Nodes at rest must have no unfinished work (`no-forgotten-work`). Drills with single faults follow.
  */
 
-import { membersOf } from "../../../src/raft/core/membership.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
+import { membersOf } from "../../../src/core/membership.ts";
+import type { RaftState } from "../../../src/core/state.ts";
 import { restoreLimits } from "../schedule/limits.ts";
 import { Rng } from "../util/random.ts";
 import { runDrills } from "./drills.ts";

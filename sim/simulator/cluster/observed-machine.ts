@@ -1,7 +1,7 @@
 /** Wraps a state machine so that checkers see its inputs and outputs. Its behaviour stays the same. */
 
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
-import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
+import { loadWhenOpen } from "../../../src/tables/load-when-open.ts";
 import { wrapped } from "./wrapped-machine.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 

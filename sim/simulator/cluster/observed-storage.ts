@@ -4,7 +4,7 @@
  */
 
 import { isRaftError } from "../../../src/raft/errors.ts";
-import type { LogIndex, SnapshotMeta } from "../../../src/raft/core/types.ts";
+import type { LogIndex, SnapshotMeta } from "../../../src/core/types.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
 
 export interface StorageObserver {

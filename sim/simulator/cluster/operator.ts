@@ -5,14 +5,9 @@
  */
 
 import { idOf } from "../schedule/schedule.ts";
-import { nameOf } from "../../../src/raft/core/bootstrap.ts";
-import {
-  has,
-  isElectable,
-  lastConfiguration,
-  membersOf,
-} from "../../../src/raft/core/membership.ts";
-import type { Configuration, Member, NodeId } from "../../../src/raft/core/types.ts";
+import { nameOf } from "../../../src/core/bootstrap.ts";
+import { has, isElectable, lastConfiguration, membersOf } from "../../../src/core/membership.ts";
+import type { Configuration, Member, NodeId } from "../../../src/core/types.ts";
 import { isRaftError, messageOf, type RaftError } from "../../../src/raft/errors.ts";
 import { idOf as memberId } from "../../../src/raft/cluster/peer-addresses.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";

@@ -8,9 +8,9 @@
  */
 
 import { messageOf } from "../../../src/raft/errors.ts";
-import { lastConfiguration, membersOf } from "../../../src/raft/core/membership.ts";
-import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
-import type { Configuration, Member, NodeId } from "../../../src/raft/core/types.ts";
+import { lastConfiguration, membersOf } from "../../../src/core/membership.ts";
+import type { BootstrapRecord } from "../../../src/core/bootstrap.ts";
+import type { Configuration, Member, NodeId } from "../../../src/core/types.ts";
 import type { NodeOptions } from "../../../src/raft/node/node.ts";
 import type { SimDisk } from "../disk/disk.ts";
 import type { Recorder } from "../engine/recorder.ts";

@@ -6,7 +6,7 @@
  * the old cluster goes on.
  */
 
-import type { Entry } from "../../../src/raft/core/types.ts";
+import type { Entry } from "../../../src/core/types.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import { UNNAMED, type CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";

@@ -1,6 +1,6 @@
 /** Chooses the code of each member while the next version of a definition is released. `withRollout` plans the restarts. */
 
-import type { AnyDefinition } from "../../../src/raft/definition/definition.ts";
+import type { AnyDefinition } from "../../../src/replicate/definition/definition.ts";
 import type { Ghost } from "../safety/ghost.ts";
 import { isRolledOut } from "../schedule/deployment.ts";
 import type { MemberPlace } from "./application.ts";

@@ -14,9 +14,9 @@ import {
   lastConfiguration,
   membersOf,
   nextConfiguration,
-} from "../../../src/raft/core/membership.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { Configuration } from "../../../src/raft/core/types.ts";
+} from "../../../src/core/membership.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { Configuration } from "../../../src/core/types.ts";
 import { isQuorum } from "../safety/ghost.ts";
 import { Rng } from "../util/random.ts";
 import type { Simulation } from "./simulation.ts";

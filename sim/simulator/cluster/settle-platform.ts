@@ -4,7 +4,7 @@
  * the changes stop.
  */
 
-import { nameOf } from "../../../src/raft/core/bootstrap.ts";
+import { nameOf } from "../../../src/core/bootstrap.ts";
 import { Rng } from "../util/random.ts";
 import type { Platform } from "./platform.ts";
 import type { SimProcess } from "./process.ts";

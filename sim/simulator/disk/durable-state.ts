@@ -4,8 +4,8 @@
  */
 
 import { damages, type Damage } from "../engine/trace.ts";
-import type { Entry, EntryId, HardState, LogIndex, Term } from "../../../src/raft/core/types.ts";
-import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
+import type { Entry, EntryId, HardState, LogIndex, Term } from "../../../src/core/types.ts";
+import type { BootstrapRecord } from "../../../src/core/bootstrap.ts";
 import type { Change, Checkpoint, SnapshotMark } from "../../../src/raft/storage/log/format.ts";
 import { decodeEntries, EntryHeads } from "../../../src/raft/codec/log-entries.ts";
 

@@ -5,8 +5,8 @@
 
 import { storageFailure } from "../../../src/raft/errors.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import type { StoreReader, TableChange, TableStore } from "../../../src/raft/tables/records.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import type { StoreReader, TableChange, TableStore } from "../../../src/tables/records.ts";
 import { arrayFrom, decode } from "../../../src/raft/codec/msgpack.ts";
 import type { Actor } from "../engine/scheduler.ts";
 import type { Device } from "./device.ts";

@@ -1,7 +1,7 @@
 /** The records of a simulated database, with all states to which a crash can return. */
 
-import { entriesIn, newLayer, type Layer } from "../../../src/raft/tables/memory.ts";
-import type { StoreKeys, TableChange, TableRecord } from "../../../src/raft/tables/records.ts";
+import { entriesIn, newLayer, type Layer } from "../../../src/tables/memory.ts";
+import type { StoreKeys, TableChange, TableRecord } from "../../../src/tables/records.ts";
 
 /** Small, so that a few records have several pages. */
 const PAGE_RECORDS = 3;

@@ -1,7 +1,7 @@
 /** Counts the events of a run and passes them to the listener. */
 
-import type { BootstrapState } from "../../../src/raft/core/bootstrap.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
+import type { BootstrapState } from "../../../src/core/bootstrap.ts";
+import type { RaftState } from "../../../src/core/state.ts";
 import { isRaftError, messageOf } from "../../../src/raft/errors.ts";
 import type { Fault } from "../schedule/schedule.ts";
 import type { ActionType } from "../schedule/action.ts";

@@ -7,7 +7,7 @@
  */
 
 import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
-import type { EntryId, LogIndex, Role, Term } from "../../../src/raft/core/types.ts";
+import type { EntryId, LogIndex, Role, Term } from "../../../src/core/types.ts";
 import type { Action, ActionType, DamageKind, MessageType } from "../schedule/action.ts";
 
 interface Stamp {

@@ -3,7 +3,7 @@
  * executed. Commands are identified by their content, so the check is strictest if all values are unique.
  */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import { isWrite, type Call, type HistoryExpectation, type Operation } from "./history.ts";
 
 /** An executed command and its index. If the log contains copies of a command, only the first one was executed. */

@@ -11,7 +11,7 @@
  * - Times are taken at the client, from one counter for the whole history.
  */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 
 /** An absent key is represented by `undefined`, not by `""`. */
 export type HistoryValue = string | number;

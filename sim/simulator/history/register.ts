@@ -6,7 +6,7 @@
  * operations.
  */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import type {
   Call,
   Found,

@@ -7,7 +7,7 @@
  * linearizable. One that it rejects can be checked again with `checkLinearizability`.
  */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import { resolveUnknown } from "./golden-log.ts";
 import type { GoldenCommand, GoldenViolation, PlacedOperation } from "./golden-log.ts";
 import { isWrite, type Found, type Operation } from "./history.ts";

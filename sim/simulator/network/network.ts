@@ -4,7 +4,7 @@
  * the real transports, a receiver accepts messages only from members that it has admitted.
  */
 
-import type { NodeId } from "../../../src/raft/core/types.ts";
+import type { NodeId } from "../../../src/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 import { decodeMessage, encodeMessage } from "../../../src/raft/transport/messages.ts";
 import { nameIn } from "../../../src/raft/util/address.ts";

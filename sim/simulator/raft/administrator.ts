@@ -3,7 +3,7 @@
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { MemberClient } from "../../../src/raft/client/member-client.ts";
 import { decodeEntries } from "../../../src/raft/codec/log-entries.ts";
-import { nameOf } from "../../../src/raft/core/bootstrap.ts";
+import { nameOf } from "../../../src/core/bootstrap.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import { decodeResult } from "../../../src/raft/protocol/encoded-result.ts";
 import { pause } from "../../../src/raft/util/scope.ts";

@@ -1,7 +1,7 @@
 /** Simulates Raft alone: a trivial state machine, and calls that go directly to the nodes. */
 
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import type { Application, ApplicationMember } from "../cluster/application.ts";
 import { ChecksumChecks } from "./checks.ts";
 import { checksumMachine } from "./machine.ts";

@@ -4,8 +4,8 @@
  * at its index, which contains everything that was acknowledged or read before. Together, these make the history linearizable.
  */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import type { ApplicationChecks, AppliedBatch } from "../safety/application-checks.ts";
 import { checkCommitted } from "../safety/applied.ts";
 import type { Ghost, NodeView } from "../safety/ghost.ts";

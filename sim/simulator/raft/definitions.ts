@@ -7,11 +7,11 @@
 import { isDeepStrictEqual } from "node:util";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import { decodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
-import { jsonCommand, MARK } from "../../../src/raft/definition/commands.ts";
-import type { AnyDefinition, AnyRun } from "../../../src/raft/definition/definition.ts";
-import { hasMark } from "../../../src/raft/definition/entries.ts";
-import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
-import { Machine } from "../../../src/raft/definition/machine.ts";
+import { jsonCommand, MARK } from "../../../src/replicate/definition/commands.ts";
+import type { AnyDefinition, AnyRun } from "../../../src/replicate/definition/definition.ts";
+import { hasMark } from "../../../src/replicate/definition/entries.ts";
+import { stateMachineOf } from "../../../src/replicate/definition/json-state.ts";
+import { Machine } from "../../../src/replicate/definition/machine.ts";
 import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";

@@ -8,7 +8,7 @@
  */
 
 import { isRaftError } from "../../../src/raft/errors.ts";
-import type { AnyDefinition, AnyRun } from "../../../src/raft/definition/definition.ts";
+import type { AnyDefinition, AnyRun } from "../../../src/replicate/definition/definition.ts";
 import { isRefusal, Refusal } from "../../../src/raft/util/refusal.ts";
 import type {
   Application,

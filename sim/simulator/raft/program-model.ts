@@ -4,7 +4,7 @@
  * nothing of drafts, patches, batches and snapshots.
  */
 
-import type { CommandInfo } from "../../../src/raft/definition/definition.ts";
+import type { CommandInfo } from "../../../src/replicate/definition/definition.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import { describeValue, differenceOf, setField } from "../util/values.ts";
 import { copied } from "./edits.ts";

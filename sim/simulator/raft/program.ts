@@ -7,7 +7,7 @@
 
 import { isMap } from "node:util/types";
 import { crc32 } from "node:zlib";
-import type { CommandInfo } from "../../../src/raft/definition/definition.ts";
+import type { CommandInfo } from "../../../src/replicate/definition/definition.ts";
 import { Refusal } from "../../../src/raft/util/refusal.ts";
 import type { StandardSchema } from "../../../src/raft/util/schemas.ts";
 import { MILLION, Rng } from "../util/random.ts";

@@ -3,13 +3,13 @@
 import { Calls } from "../../../src/raft/client/calls.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { withClients } from "../../../src/raft/client/index.ts";
-import type { AnyDefinition } from "../../../src/raft/definition/definition.ts";
-import { stateMachineOf } from "../../../src/raft/definition/json-state.ts";
-import type { Machine } from "../../../src/raft/definition/machine.ts";
+import type { AnyDefinition } from "../../../src/replicate/definition/definition.ts";
+import { stateMachineOf } from "../../../src/replicate/definition/json-state.ts";
+import type { Machine } from "../../../src/replicate/definition/machine.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Runner, Supervised } from "../../../src/raft/interfaces/extension.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
-import { DefinitionCalls, MemberCalls } from "../../../src/raft/replicate/calls.ts";
+import { DefinitionCalls, MemberCalls } from "../../../src/replicate/member/calls.ts";
 import type {
   ApplicationMember,
   FinalCall,

@@ -3,7 +3,7 @@
  * tell otherwise which calls an entry stands for.
  */
 
-import type { EntryId } from "../../../src/raft/core/types.ts";
+import type { EntryId } from "../../../src/core/types.ts";
 import type { Runner } from "../../../src/raft/interfaces/extension.ts";
 
 /** A run that a leader has begun. */

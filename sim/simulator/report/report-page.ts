@@ -1,7 +1,7 @@
 /** The HTML page of a report. Its styles and the sources of its script are in `page/`. */
 
 import { readFileSync } from "node:fs";
-import type { Role } from "../../../src/raft/core/types.ts";
+import type { Role } from "../../../src/core/types.ts";
 import type { Violation } from "../engine/trace.ts";
 
 /** A period in which a node has the same role and term. */

@@ -3,7 +3,7 @@
 import type { ClientOperation } from "../engine/trace.ts";
 import type { NodeView } from "./ghost.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 
 /** Receives the events of nodes and clients, and reports violations to the ghost. */
 export interface ApplicationChecks<Operation extends ClientOperation> {

@@ -4,8 +4,8 @@
  * on the node's own clock. A long pause between two turns proves nothing, so the measurement starts again after it.
  */
 
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { NodeId, Term } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { NodeId, Term } from "../../../src/core/types.ts";
 import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import { configurationIn, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 

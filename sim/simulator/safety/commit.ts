@@ -4,8 +4,8 @@
  * it stays there.
  */
 
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { Configuration, LogIndex } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { Configuration, LogIndex } from "../../../src/core/types.ts";
 import { configurationIn, countsFor, idText, isQuorum } from "./ghost.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 import type { LogMirror } from "./log-mirror.ts";

@@ -9,7 +9,7 @@
  * The checks compute all of this from the entries that they have seen, without the code under test.
  */
 
-import type { RaftState } from "../../../src/raft/core/state.ts";
+import type { RaftState } from "../../../src/core/state.ts";
 import type {
   Configuration,
   ConfigurationEntry,
@@ -17,7 +17,7 @@ import type {
   LogIndex,
   LoggedConfiguration,
   SnapshotMeta,
-} from "../../../src/raft/core/types.ts";
+} from "../../../src/core/types.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { countsFor, idText, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 import type { LogMirror } from "./log-mirror.ts";

@@ -4,8 +4,8 @@
  * become candidates.
  */
 
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { Configuration } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { Configuration } from "../../../src/core/types.ts";
 import { configurationIn, idText, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 import type { LogMirror } from "./log-mirror.ts";
 

@@ -12,8 +12,8 @@ import type {
   Member,
   NodeId,
   Term,
-} from "../../../src/raft/core/types.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
+} from "../../../src/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
 import type { MemberChange } from "../../../src/raft/interfaces/members.ts";
 import type { DurableState } from "../disk/durable-state.ts";
 import { deepEqual } from "../util/deep-equal.ts";

@@ -3,8 +3,8 @@
  * could stop a cluster whose old voters can go on. Time is measured on the leader's own clock.
  */
 
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { NodeId, Term } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { NodeId, Term } from "../../../src/core/types.ts";
 import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import { configurationIn, isQuorum, type Ghost, type NodeView } from "./ghost.ts";
 

@@ -4,8 +4,8 @@
  * commit.
  */
 
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { Entry } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { Entry } from "../../../src/core/types.ts";
 import { checkConfigurationChange } from "./configuration.ts";
 import { idText, sameEntry, type Ghost, type NodeView } from "./ghost.ts";
 import type { LogChange, LogMirror } from "./log-mirror.ts";

@@ -3,8 +3,8 @@
  * first entry object that is already known.
  */
 
-import { termAt, type Log } from "../../../src/raft/core/log.ts";
-import type { Entry, LogIndex, Term } from "../../../src/raft/core/types.ts";
+import { termAt, type Log } from "../../../src/core/log.ts";
+import type { Entry, LogIndex, Term } from "../../../src/core/types.ts";
 
 export interface LogChange {
   /** New entries in ascending order. */

@@ -1,7 +1,7 @@
 /** Finds the steps of a membership change, which can trigger faults. */
 
-import type { Configurations } from "../../../src/raft/core/membership.ts";
-import type { Configuration, LogIndex } from "../../../src/raft/core/types.ts";
+import type { Configurations } from "../../../src/core/membership.ts";
+import type { Configuration, LogIndex } from "../../../src/core/types.ts";
 import type { TriggerEvent } from "../schedule/schedule.ts";
 
 /** The steps that a member has taken by appending the entries from `first` on. */

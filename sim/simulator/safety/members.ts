@@ -8,14 +8,14 @@
  * The checks compute the expected members without the code under test.
  */
 
-import { nameOf } from "../../../src/raft/core/bootstrap.ts";
+import { nameOf } from "../../../src/core/bootstrap.ts";
 import type {
   Configuration,
   ConfigurationEntry,
   Member,
   MembershipChange,
   NodeId,
-} from "../../../src/raft/core/types.ts";
+} from "../../../src/core/types.ts";
 import type { MemberChange, MembersChanged } from "../../../src/raft/interfaces/members.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { idText, type Ghost, type NodeView } from "./ghost.ts";

@@ -7,8 +7,8 @@
  * When a message is delivered, it must equal the one that was sent (`unchanged-messages`).
  */
 
-import type { AppendEntries } from "../../../src/raft/core/message.ts";
-import type { EntryId, NodeId, Term } from "../../../src/raft/core/types.ts";
+import type { AppendEntries } from "../../../src/core/message.ts";
+import type { EntryId, NodeId, Term } from "../../../src/core/types.ts";
 import type { BootstrapMessage, PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { Verification } from "../../../src/raft/interfaces/verification.ts";
 import { describeVerification } from "../../../src/raft/cluster/verification/verdict.ts";

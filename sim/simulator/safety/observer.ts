@@ -5,8 +5,8 @@
  */
 
 import type { ApplicationChecks, AppliedBatch } from "./application-checks.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { Configuration, LogIndex, NodeId, Role, Term } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { Configuration, LogIndex, NodeId, Role, Term } from "../../../src/core/types.ts";
 import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
 import type { ClientOperation } from "../engine/trace.ts";
 import { AuthorityChecks } from "./authority.ts";

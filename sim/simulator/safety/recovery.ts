@@ -9,14 +9,8 @@
  * The checks read the disks and the memory of the ghost, without the code under test.
  */
 
-import { nameOf } from "../../../src/raft/core/bootstrap.ts";
-import type {
-  Configuration,
-  Entry,
-  EntryId,
-  LogIndex,
-  NodeId,
-} from "../../../src/raft/core/types.ts";
+import { nameOf } from "../../../src/core/bootstrap.ts";
+import type { Configuration, Entry, EntryId, LogIndex, NodeId } from "../../../src/core/types.ts";
 import type { CapturedState } from "../../../src/raft/interfaces/state-machine.ts";
 import { deepEqual } from "../util/deep-equal.ts";
 import { idText, isQuorum, type Ghost, type NodeView } from "./ghost.ts";

@@ -2,8 +2,8 @@
  * `bounded-retries`: a leader does not keep sending an append that the follower has refused. After a refusal it sends a different one.
  */
 
-import type { AppendEntries, AppendEntriesResponse } from "../../../src/raft/core/message.ts";
-import type { LogIndex, NodeId, Term } from "../../../src/raft/core/types.ts";
+import type { AppendEntries, AppendEntriesResponse } from "../../../src/core/message.ts";
+import type { LogIndex, NodeId, Term } from "../../../src/core/types.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 
 /** Maximum number of repetitions. A few are normal, because refusals can be late or duplicated. */

@@ -1,6 +1,6 @@
 /** `no-flooding`: a leader does not flood a follower. It may send lost or refused entries again, but not without limit. */
 
-import type { AppendEntries, Heartbeat } from "../../../src/raft/core/message.ts";
+import type { AppendEntries, Heartbeat } from "../../../src/core/message.ts";
 import type { Ghost, NodeView } from "./ghost.ts";
 
 /**

@@ -1,8 +1,8 @@
 /** All safety checks of a run. The first violation ends the run. */
 
 import type { ApplicationChecks } from "./application-checks.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { NodeId } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { NodeId } from "../../../src/core/types.ts";
 import type { DurableChange, DurableState } from "../disk/durable-state.ts";
 import type { Recorder } from "../engine/recorder.ts";
 import type { TriggerEvent } from "../schedule/schedule.ts";

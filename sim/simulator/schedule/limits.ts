@@ -7,8 +7,8 @@ import { REPLICATED, STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts"
 import { Rng } from "../util/random.ts";
 import type { Fault, Limits, Schedule } from "./schedule.ts";
 import { atLimit } from "../../../src/raft/util/bounds.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import { tailEntries } from "../../../src/raft/core/log.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import { tailEntries } from "../../../src/core/log.ts";
 
 /** The limits of a run that shrinks none. */
 export const USUAL_LIMITS: Limits = {

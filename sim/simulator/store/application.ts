@@ -5,8 +5,8 @@ import type { ConnectionHandler } from "../../../src/raft/interfaces/transport.t
 import { FORMAT_VERSION } from "../../../src/store/protocol/commands.ts";
 import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
 import { OwnRelease } from "../../../src/store/member/releases/own-release.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";
 import { isDeployed } from "../schedule/deployment.ts";
 import { StoreChecks } from "./checks/checks.ts";

@@ -21,21 +21,21 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/storage/log/file-folder.ts",
     "raft/storage/log/file-thread.ts",
     "raft/storage/log/inspection.ts",
-    "raft/tables/level",
+    "tables/leveldb/level",
     "raft/util/folders.ts",
   ],
   "threads, processes, their data folders and the real clock": [
     "index.ts",
     "store/embed/",
     "raft/extensions.ts",
-    "raft/replicate/data-folder.ts",
-    "raft/replicate/identity.ts",
-    "raft/replicate/member-info.ts",
-    "raft/replicate/options.ts",
-    "raft/replicate/prepare-folder.ts",
-    "raft/replicate/replica",
-    "raft/replicate/storage-watch.ts",
-    "raft/replicate/version-file.ts",
+    "replicate/member/data-folder.ts",
+    "replicate/member/identity.ts",
+    "replicate/member/member-info.ts",
+    "replicate/member/options.ts",
+    "replicate/member/prepare-folder.ts",
+    "replicate/member/replica",
+    "replicate/member/storage-watch.ts",
+    "replicate/member/version-file.ts",
     "raft/util/environment.ts",
     "raft/util/platform.ts",
     "raft/util/file-kinds.ts",
@@ -59,9 +59,9 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "store/util/web.ts",
   ],
   "the data of earlier builds, such as the commands that `replicate` has logged in 0.4.0": [
-    "raft/migrations/",
-    "raft/replicate/earlier-log.ts",
-    "store/migrations/",
+    "migrations/",
+    "replicate/member/earlier-log.ts",
+    "migrations/store/",
   ],
   "the command line and its page": ["tools/", "store/state/snapshot-records.ts"],
   "helpers for the tests of users": [
@@ -82,20 +82,20 @@ export function canBeSimulated(path: string): boolean {
 /** The functions that the seeds need not call, by reason. Each entry is `FILE: NAME, NAME;`. The name `*` is a file that no seed loads. */
 const NOT_CALLED: Readonly<Record<string, string>> = {
   "only runs after a broken invariant": `
-    raft/core/assert: InvariantViolation, unreachable; store/state/store: broadcast;
-    raft/definition/draft/diff: cannotHappen; raft/definition/machine: #onMisfit; raft/node/supervisor: compare;`,
+    core/assert: InvariantViolation, unreachable; store/state/store: broadcast;
+    replicate/draft/diff: cannotHappen; replicate/definition/machine: #onMisfit; raft/node/supervisor: compare;`,
   "only checks options, or reports a wrong option or installation": `
-    raft/core/options: format; raft/definition/definition: commandsRule, previous; raft/errors: cannotLoad; raft/node/node: close;
+    core/options: format; replicate/definition/definition: commandsRule, previous; raft/errors: cannotLoad; raft/node/node: close;
     raft/node/options: nameIn; raft/storage/checks: alreadyOpened; store/protocol/cron-fields: problemWith;
     store/protocol/indexes: tooManyValues;`,
   "only gives types, or completes an interface": `
-    raft/client/member-client: close; raft/definition/definition: defineState; store/member/state-machine: apply;`,
+    raft/client/member-client: close; replicate/definition/definition: defineState; store/member/state-machine: apply;`,
   "only the model checker, `simulate`, tests or users of `quorate/core` call it": `
-    raft/core/log: storedStateOf; raft/core/raft: clone; raft/core/state: clone; raft/definition/json-state: jsonState, version;
-    raft/definition/draft/copier: copy; raft/definition/draft/views: set, delete, clear, refuse;
+    core/log: storedStateOf; core/raft: clone; core/state: clone; replicate/definition/json-state: jsonState, version;
+    replicate/draft/copier: copy; replicate/draft/views: set, delete, clear, refuse;
     raft/node/node: submit; raft/node/snapshots/taker: get size; raft/util/scope: renew;`,
   "only HTTP, metrics, Keyv, session libraries or the command line call it": `
-    raft/node/events: get #name, #publishTurn; raft/tables/records: recordsInSnapshot; raft/util/logging: publicText;
+    raft/node/events: get #name, #publishTurn; tables/records: recordsInSnapshot; raft/util/logging: publicText;
     store/adapters/order: runAlone, idle; store/adapters/sessions: toJSON;
     store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, typedFrom, exactJson, bytesFor, bytesInBase64;`,
   "only `connect`, `embed`, `replicate` or the command line call it, in a real process": `
@@ -111,9 +111,9 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/node/failures: keep; raft/node/node: get hasLostFiles; raft/node/repair: pace;
     raft/node/snapshots/incoming: #receiveFiles; raft/node/snapshots/outgoing: snapshot, #read;
     raft/storage/log/snapshots: get sizes; raft/storage/log/storage: get diskUsage;
-    raft/tables/database: betweenBatches, isIntact;
-    raft/tables/durable: format, isEmpty, storageId, betweenBatches, onDamage, #moveIn, startsIn, catchUp, pathOf;
-    raft/tables/durable: keyOf, findDamage; raft/tables/load-when-open: findDamage;
+    tables/database: betweenBatches, isIntact;
+    tables/durable: format, isEmpty, storageId, betweenBatches, onDamage, #moveIn, startsIn, catchUp, pathOf;
+    tables/durable: keyOf, findDamage; tables/load-when-open: findDamage;
     store/member/modules/caller-queries: #onSlowRead;`,
   "only the replay of the commands of 0.4.0 calls it": `
     raft/node/supervisor: savedIndex;`,
@@ -124,21 +124,21 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/client/nearby-queries: #readAsUsual, readIndex; store/member/modules/query-runner: ask, scan;
     store/member/modules/time-limit: checkAsync, error; store/protocol/indexes: scan;`,
   "no generator yet: these uses of drafts and views, and waiting queries of a definition": `
-    raft/definition/draft/collections: get size, has, getOrInsert, getOrInsertComputed, values, forEach, entries, value, set;
-    raft/definition/draft/contents: get size, clear; raft/definition/draft/handles: fail, get size, values;
-    raft/definition/draft/overlays: get size; raft/definition/draft/proxies: setPrototypeOf;
-    raft/definition/draft/views: get size, has, values; raft/interfaces/waiting: get isOver, add, notify;`,
+    replicate/draft/collections: get size, has, getOrInsert, getOrInsertComputed, values, forEach, entries, value, set;
+    replicate/draft/contents: get size, clear; replicate/draft/handles: fail, get size, values;
+    replicate/draft/overlays: get size; replicate/draft/proxies: setPrototypeOf;
+    replicate/draft/views: get size, has, values; raft/interfaces/waiting: get isOver, add, notify;`,
   "no generator yet: a cluster from a backup or from older copies of the data": `
     raft/client/known-cluster: onOtherTimeline; raft/client/member-client: bootstrap, upload;
     raft/cluster/bootstrap: withBackup; raft/cluster/discovery/discovery: #bootstrapFrom, #stage, #untilFilled;
-    raft/core/snapshot: onBootstrapFrom; raft/node/failures: adviceOn; raft/node/node: isBackup;
+    core/snapshot: onBootstrapFrom; raft/node/failures: adviceOn; raft/node/node: isBackup;
     raft/server/backup-receiver: add, noUpload; raft/server/served-connection: #receiveBackup;
     store/two-phase/abandoned-transactions: #examine; store/two-phase/records: adopt;`,
   "no generator yet: these kinds of damage, and repairs that overlap or are interrupted": `
     raft/codec/blocks: #damaged; raft/node/repair: join; raft/node/snapshots/incoming: abandon;
-    raft/tables/durable-table: get writes;`,
+    tables/durable-table: get writes;`,
   "no generator yet: these edits of schemas, tables and workflows": `
-    raft/tables/records: unknownTable; store/client/jobs/attempt: warn; store/client/jobs/parking: park;
+    tables/records: unknownTable; store/client/jobs/attempt: warn; store/client/jobs/parking: park;
     store/client/jobs/replay: repeatText; store/client/jobs/step: get hasTimedOut;
     store/member/releases/admission: isOld; store/member/releases/check: #hasRows, #addLimit;
     store/member/releases/rollout: #isInvalidRow;

@@ -1,6 +1,6 @@
 /** A log of odd commands that depends only on its seed. */
 
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { attributed, encodeCommand, stamped } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";

@@ -5,15 +5,15 @@
 
 import { createHash } from "node:crypto";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { LevelTableStore } from "../../../src/raft/tables/level.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
-import { decodeSnapshot, splitPath } from "../../../src/raft/tables/records.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { LevelTableStore } from "../../../src/tables/leveldb/level.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
+import { decodeSnapshot, splitPath } from "../../../src/tables/records.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { oddLog, SESSION_LIMITS } from "./log.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";

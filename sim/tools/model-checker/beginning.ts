@@ -3,8 +3,8 @@
  * caught up, and n1 has just appended the joint configuration. The exploration can then cover what happens to it.
  */
 
-import type { Message } from "../../../src/raft/core/message.ts";
-import type { Configuration, Member, MembershipChange } from "../../../src/raft/core/types.ts";
+import type { Message } from "../../../src/core/message.ts";
+import type { Configuration, Member, MembershipChange } from "../../../src/core/types.ts";
 import { idOf } from "../../simulator/schedule/schedule.ts";
 import type { Budget } from "./budget.ts";
 import { afterMove, newServer, type Move, type Server, type ServerOptions } from "./server.ts";

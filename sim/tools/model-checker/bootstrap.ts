@@ -1,5 +1,5 @@
 /**
- * Explores the protocol that bootstraps a cluster (`src/raft/core/bootstrap.ts`): every order of messages, writes, crashes, lost
+ * Explores the protocol that bootstraps a cluster (`src/core/bootstrap.ts`): every order of messages, writes, crashes, lost
  * disks and restarts with another list. Every state that a member has ever sent can arrive at any time and any number of
  * times.
  *
@@ -18,7 +18,7 @@ import {
   type BootstrapRecord,
   type BootstrapState,
   type BootstrapStep,
-} from "../../../src/raft/core/bootstrap.ts";
+} from "../../../src/core/bootstrap.ts";
 import { Violation } from "./violation.ts";
 
 export interface BootstrapSetup {

@@ -2,9 +2,9 @@
 
 import { must } from "./violation.ts";
 import type { Disk } from "./disk.ts";
-import type { NodeId, Write } from "../../../src/raft/core/types.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { Message } from "../../../src/raft/core/message.ts";
+import type { NodeId, Write } from "../../../src/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { Message } from "../../../src/core/message.ts";
 
 /** `terms-never-decrease` and `store-before-send`: a message shows only what is already on the sender's disk, and never an older term. */
 export function checkMessage(state: Readonly<RaftState>, disk: Disk, message: Message): void {

@@ -13,7 +13,7 @@ import type {
   Term,
   TermRun,
   Write,
-} from "../../../src/raft/core/types.ts";
+} from "../../../src/core/types.ts";
 
 export class Disk {
   hardState: HardState;

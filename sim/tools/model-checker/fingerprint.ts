@@ -10,11 +10,11 @@
  * - the names of the servers, because their behaviour does not depend on names (`Naming`), unless they have fast failover
  */
 
-import type { Message } from "../../../src/raft/core/message.ts";
-import type { RaftOptions } from "../../../src/raft/core/options.ts";
-import { nextConfiguration } from "../../../src/raft/core/membership.ts";
-import { configurationOf, type Leadership, type RaftState } from "../../../src/raft/core/state.ts";
-import type { NodeId } from "../../../src/raft/core/types.ts";
+import type { Message } from "../../../src/core/message.ts";
+import type { RaftOptions } from "../../../src/core/options.ts";
+import { nextConfiguration } from "../../../src/core/membership.ts";
+import { configurationOf, type Leadership, type RaftState } from "../../../src/core/state.ts";
+import type { NodeId } from "../../../src/core/types.ts";
 import type { Server } from "./server.ts";
 
 /** Fields of the state that make no difference. */

@@ -3,8 +3,8 @@
  * computed only once per state of a server, in however many worlds that state occurs.
  */
 
-import type { Message } from "../../../src/raft/core/message.ts";
-import type { NodeId } from "../../../src/raft/core/types.ts";
+import type { Message } from "../../../src/core/message.ts";
+import type { NodeId } from "../../../src/core/types.ts";
 import { amountOf } from "./budget.ts";
 import { fingerprintOf, fingerprintOfMessage, type Naming } from "./fingerprint.ts";
 import { Interner, type Interned } from "./interner.ts";

@@ -1,7 +1,7 @@
 /** Decides which of the sent messages can still change anything. The others are forgotten, so that fewer worlds differ. */
 
-import type { AppendEntries, Message } from "../../../src/raft/core/message.ts";
-import type { EntryId } from "../../../src/raft/core/types.ts";
+import type { AppendEntries, Message } from "../../../src/core/message.ts";
+import type { EntryId } from "../../../src/core/types.ts";
 import type { Disk } from "./disk.ts";
 import type { Server } from "./server.ts";
 

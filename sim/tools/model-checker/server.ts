@@ -8,12 +8,12 @@
  */
 
 import { checkMessage, checkWrite } from "./disk-properties.ts";
-import { defaultRaftOptions, type RaftOptions } from "../../../src/raft/core/options.ts";
-import { dropFromTail, emptySnapshot } from "../../../src/raft/core/log.ts";
-import type { Message } from "../../../src/raft/core/message.ts";
-import { Raft } from "../../../src/raft/core/raft.ts";
-import type { Input, Ready } from "../../../src/raft/core/ready.ts";
-import type { RaftState } from "../../../src/raft/core/state.ts";
+import { defaultRaftOptions, type RaftOptions } from "../../../src/core/options.ts";
+import { dropFromTail, emptySnapshot } from "../../../src/core/log.ts";
+import type { Message } from "../../../src/core/message.ts";
+import { Raft } from "../../../src/core/raft.ts";
+import type { Input, Ready } from "../../../src/core/ready.ts";
+import type { RaftState } from "../../../src/core/state.ts";
 import type {
   Configuration,
   Entry,
@@ -21,7 +21,7 @@ import type {
   MembershipChange,
   NodeId,
   Write,
-} from "../../../src/raft/core/types.ts";
+} from "../../../src/core/types.ts";
 import { Disk } from "./disk.ts";
 
 const NOW = 1;

@@ -12,7 +12,7 @@ import type {
   Member,
   NodeId,
   Term,
-} from "../../../src/raft/core/types.ts";
+} from "../../../src/core/types.ts";
 import { canDisagree } from "../../simulator/safety/configuration.ts";
 import { idText, isQuorum, sameEntry } from "../../simulator/safety/ghost.ts";
 import type { Disk } from "./disk.ts";

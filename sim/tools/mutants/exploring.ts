@@ -32,7 +32,7 @@ const INVALID_OPTIONS = 2;
 
 /** Returns whether the model checker can find the mutant: it runs only the core, and does not change the members here. */
 export function isExplorable({ changes, profile }: Mutant): boolean {
-  return profile === undefined && changes.some(({ file }) => file.startsWith("src/raft/core/"));
+  return profile === undefined && changes.some(({ file }) => file.startsWith("src/core/"));
 }
 
 /** Tries all sets of bounds. Each try gets an equal part of `seconds`. */

@@ -37,7 +37,7 @@ export interface Mutant {
 /** Removes the assertions of the core and the storage, to test what the simulator's checks find without them. */
 export const WITHOUT_ASSERTIONS: readonly Change[] = [
   {
-    file: "src/raft/core/assert.ts",
+    file: "src/core/assert.ts",
     find: "  if (!condition) throw new InvariantViolation(rule, oldCopy);",
     replace: "",
   },

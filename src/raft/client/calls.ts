@@ -4,7 +4,7 @@
  */
 
 import type { RaftError } from "../errors.ts";
-import type { LogIndex, Confirmation } from "../core/types.ts";
+import type { LogIndex, Confirmation } from "../../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { limitSize, MAX_QUERY_BYTES } from "../protocol/requests.ts";
 import { callRules, checkOptions, readRules, type Rules } from "../util/check-options.ts";

@@ -8,7 +8,7 @@
 
 import { unpackChecked } from "../codec/rules.ts";
 import { verificationRule } from "../codec/verification.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import type {
@@ -23,7 +23,7 @@ import type {
 } from "../interfaces/results.ts";
 import { resultFor, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
-import type { MachineOf } from "../definition/json-state.ts";
+import type { MachineOf } from "../../replicate/definition/json-state.ts";
 import {
   callRules,
   checkOptions,

@@ -1,7 +1,7 @@
 /** Exports of `quorate/raft/client`: clients for any state machine. */
 
 export { RaftClient } from "./client.ts";
-export { jsonCommand } from "../definition/commands.ts";
+export { jsonCommand } from "../../replicate/definition/commands.ts";
 export { isRefusal } from "../util/refusal.ts";
 export { MemberClient } from "./member-client.ts";
 export { TcpClientLink } from "../transport/tcp-client.ts";

@@ -1,6 +1,6 @@
 /** Tracks which cluster a client is using, and detects whether that cluster has been rolled back. */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { RaftError } from "../errors.ts";
 import { UNNAMED } from "../interfaces/state-machine.ts";
 import { MAX_ADDRESSES, MAX_MARKS } from "../protocol/responses.ts";

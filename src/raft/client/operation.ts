@@ -21,7 +21,7 @@
 import { encode } from "../codec/msgpack.ts";
 import { onAbort } from "../util/scope.ts";
 import { RaftError, rejection, type RaftErrorCode } from "../errors.ts";
-import type { LogIndex, Confirmation } from "../core/types.ts";
+import type { LogIndex, Confirmation } from "../../core/types.ts";
 import type { ClientSession } from "./session.ts";
 import type { ExactQuery } from "../codec/exact-query.ts";
 import { encodeQuery, MAX_QUERY_BYTES, type ReadType } from "../protocol/requests.ts";

@@ -1,6 +1,6 @@
 /** The options of clients and of their calls, with their defaults and checks. */
 
-import type { Term } from "../core/types.ts";
+import type { Term } from "../../core/types.ts";
 import type { LeaderHint } from "../errors.ts";
 import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import { textsIn } from "../util/typed-text.ts";

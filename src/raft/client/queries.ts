@@ -1,8 +1,8 @@
 /** The reads and watches of a `RaftClient`. Each attempt has the form that its member takes; see `exact-query.ts`. */
 
-import type { LogIndex } from "../core/types.ts";
-import { toSmallText } from "../definition/sizes.ts";
-import { fromText, toText } from "../definition/values.ts";
+import type { LogIndex } from "../../core/types.ts";
+import { toSmallText } from "../codec/sizes.ts";
+import { fromText, toText } from "../codec/values.ts";
 import { codeOf, isRaftError, rejection, type RaftError } from "../errors.ts";
 import type { Answered } from "../interfaces/results.ts";
 import { decode, malformed } from "../codec/msgpack.ts";

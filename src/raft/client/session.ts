@@ -6,7 +6,7 @@
  * reopen at once would then do nothing else. So a client waits longer after each session that has served no write.
  */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { retryDelay, type ClientSettings } from "./options.ts";
 import { randomBits } from "../util/random.ts";
 import { DEFAULT_RESULTS_PER_SESSION } from "../codec/sessions.ts";

@@ -1,12 +1,12 @@
 /** Carries the announcement of each member's state machine to the leader, and the leader's answers back. See `Announcer`. */
 
-import { nameOf } from "../core/bootstrap.ts";
-import { isVoter, membersOf } from "../core/membership.ts";
-import type { Progress } from "../core/progress.ts";
-import { hasQuorum } from "../core/quorum.ts";
-import { configurationOf, type Leadership, type RaftState } from "../core/state.ts";
-import { transferTargetOf } from "../core/transfer.ts";
-import type { NodeId } from "../core/types.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { isVoter, membersOf } from "../../core/membership.ts";
+import type { Progress } from "../../core/progress.ts";
+import { hasQuorum } from "../../core/quorum.ts";
+import { configurationOf, type Leadership, type RaftState } from "../../core/state.ts";
+import { transferTargetOf } from "../../core/transfer.ts";
+import type { NodeId } from "../../core/types.ts";
 import type { LedMember, LedMembers, VoteAdvice } from "../interfaces/extension.ts";
 import type { Announcement } from "../interfaces/transport.ts";
 import { ABSENT_AFTER } from "./discovery/voter-plan.ts";

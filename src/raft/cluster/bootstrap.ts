@@ -6,16 +6,16 @@
  * `Search` finds the members of an existing cluster, for a member that has no leader.
  */
 
-import { forget, hear, nameOf, nextStep, recorded, startBootstrap } from "../core/bootstrap.ts";
+import { forget, hear, nameOf, nextStep, recorded, startBootstrap } from "../../core/bootstrap.ts";
 import type {
   Bootstrap,
   BootstrapRecord,
   BootstrapState,
   BootstrapStep,
-} from "../core/bootstrap.ts";
-import { has, membersOf } from "../core/membership.ts";
-import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
-import type { Member, SnapshotMeta, NodeId } from "../core/types.ts";
+} from "../../core/bootstrap.ts";
+import { has, membersOf } from "../../core/membership.ts";
+import { clusterUidOf, configurationOf, type RaftState } from "../../core/state.ts";
+import type { Member, SnapshotMeta, NodeId } from "../../core/types.ts";
 import { RaftError, rejection } from "../errors.ts";
 import { privateError } from "../util/logging.ts";
 import type { Timer } from "../interfaces/clock.ts";

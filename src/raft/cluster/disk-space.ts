@@ -5,10 +5,10 @@
  * The leader decides before a command enters the log. So disks have no influence on `apply`, and all members keep the same state.
  */
 
-import { nameOf } from "../core/bootstrap.ts";
-import { isVoter } from "../core/membership.ts";
-import { configurationOf, type RaftState } from "../core/state.ts";
-import type { LogIndex, NodeId } from "../core/types.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { isVoter } from "../../core/membership.ts";
+import { configurationOf, type RaftState } from "../../core/state.ts";
+import type { LogIndex, NodeId } from "../../core/types.ts";
 import { isRaftError, messageOf, rejection, type RaftError } from "../errors.ts";
 import type { Run } from "../interfaces/extension.ts";
 import { whenDiskIsFull } from "../interfaces/state-machine.ts";

@@ -6,7 +6,7 @@
  * cluster that was created from the same data earlier. Otherwise, a fencing token could be issued twice.
  */
 
-import type { Member, SnapshotMeta } from "../core/types.ts";
+import type { Member, SnapshotMeta } from "../../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CapturedState, FirstState } from "../interfaces/state-machine.ts";
 import { inChunks, type Storage } from "../interfaces/storage.ts";

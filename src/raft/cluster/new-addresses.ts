@@ -5,7 +5,7 @@
  * Followers try, too, so that a new leader knows the result at once.
  */
 
-import type { Member, NodeId } from "../core/types.ts";
+import type { Member, NodeId } from "../../core/types.ts";
 import { Scope } from "../util/scope.ts";
 import type { Host, Part, PartSettings } from "./part.ts";
 

@@ -1,10 +1,10 @@
 /** The interface between a node and its parts. A part does one duty of a member that the Raft algorithm does not cover. */
 
-import type { RaftOptions } from "../core/options.ts";
-import type { Raft } from "../core/raft.ts";
-import type { ChangeAnswer, Input } from "../core/ready.ts";
-import type { RaftState } from "../core/state.ts";
-import type { LogIndex, Member } from "../core/types.ts";
+import type { RaftOptions } from "../../core/options.ts";
+import type { Raft } from "../../core/raft.ts";
+import type { ChangeAnswer, Input } from "../../core/ready.ts";
+import type { RaftState } from "../../core/state.ts";
+import type { LogIndex, Member } from "../../core/types.ts";
 import type { RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { AnnouncingMember, Extension, MachineLoad } from "../interfaces/extension.ts";

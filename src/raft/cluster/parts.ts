@@ -1,6 +1,6 @@
 /** Creates the parts of a node, and passes messages, turns and events on to them. */
 
-import type { Message } from "../core/message.ts";
+import type { Message } from "../../core/message.ts";
 import type { RaftError } from "../errors.ts";
 import type { PeerIdentity, PeerMessage } from "../interfaces/transport.ts";
 import { Announcements } from "./announcements.ts";

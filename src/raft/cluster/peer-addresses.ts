@@ -3,7 +3,7 @@
  * and the start of the storage id. People and programs know it by its name.
  */
 
-import { nameOf } from "../core/bootstrap.ts";
+import { nameOf } from "../../core/bootstrap.ts";
 import {
   activeConfiguration,
   configurationsSince,
@@ -12,11 +12,11 @@ import {
   isVoter,
   membersOf,
   type Configurations,
-} from "../core/membership.ts";
-import type { Obstacle } from "../core/change.ts";
-import { clusterUidOf, type Leadership, type RaftState } from "../core/state.ts";
-import type { PeerStatus } from "../core/status.ts";
-import type { Configuration, Member, MembershipChange, NodeId } from "../core/types.ts";
+} from "../../core/membership.ts";
+import type { Obstacle } from "../../core/change.ts";
+import { clusterUidOf, type Leadership, type RaftState } from "../../core/state.ts";
+import type { PeerStatus } from "../../core/status.ts";
+import type { Configuration, Member, MembershipChange, NodeId } from "../../core/types.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { Peer, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";

@@ -5,11 +5,11 @@
  * A member notices a jump of its own wall clock at once, because its monotonic clock does not jump. It then compares the clocks again.
  */
 
-import { nameOf } from "../core/bootstrap.ts";
-import { membersOf } from "../core/membership.ts";
-import { hasQuorum, quorumValue } from "../core/quorum.ts";
-import { configurationOf, type Leadership, type RaftState } from "../core/state.ts";
-import type { NodeId } from "../core/types.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { membersOf } from "../../core/membership.ts";
+import { hasQuorum, quorumValue } from "../../core/quorum.ts";
+import { configurationOf, type Leadership, type RaftState } from "../../core/state.ts";
+import type { NodeId } from "../../core/types.ts";
 import type { ClockQuestion, ClockReport } from "../interfaces/transport.ts";
 import { clockChannel } from "../util/diagnostics-channels.ts";
 import type { Handlers, Host, Part, PartSettings } from "./part.ts";

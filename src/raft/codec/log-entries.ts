@@ -9,7 +9,7 @@
  */
 
 import { crc32 } from "node:zlib";
-import type { Configuration, EncodedBytes, Entry } from "../core/types.ts";
+import type { Configuration, EncodedBytes, Entry } from "../../core/types.ts";
 import { RaftError } from "../errors.ts";
 import { oneOf, optional, trueOrFalse, type Rule } from "../util/check-options.ts";
 import { decode, encode } from "./msgpack.ts";

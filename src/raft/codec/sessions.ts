@@ -11,7 +11,7 @@
  * the key, to which the leader adds its three `SessionLimits`. A shared command has its `count` in 16 bits before the command.
  */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { ByteReader, ByteWriter, readInteger } from "./bytes.ts";
 import { malformed, naturalFrom } from "./msgpack.ts";
 import { checked, variants } from "./rules.ts";

@@ -9,7 +9,7 @@
 
 import assert from "node:assert/strict";
 import { isRaftError, type RaftErrorCode } from "../errors.ts";
-import type { Configuration, ConfigurationEntry, Entry, SnapshotMeta } from "../core/types.ts";
+import type { Configuration, ConfigurationEntry, Entry, SnapshotMeta } from "../../core/types.ts";
 
 /** One requirement of an interface and its test. */
 export interface ConformanceCase {

@@ -10,7 +10,7 @@ import { once } from "node:events";
 import { mkdtemp } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import type { Write } from "../core/types.ts";
+import type { Write } from "../../core/types.ts";
 import { messageOf } from "../errors.ts";
 import { systemClock } from "../interfaces/clock.ts";
 import type { Storage, StorageIdentity } from "../interfaces/storage.ts";

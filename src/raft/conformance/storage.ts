@@ -6,9 +6,9 @@
  */
 
 import assert from "node:assert/strict";
-import type { BootstrapRecord } from "../core/bootstrap.ts";
-import type { Entry, SnapshotMeta, Write } from "../core/types.ts";
-import { emptySnapshot } from "../core/log.ts";
+import type { BootstrapRecord } from "../../core/bootstrap.ts";
+import type { Entry, SnapshotMeta, Write } from "../../core/types.ts";
+import { emptySnapshot } from "../../core/log.ts";
 import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
 import {
   assertRejects,

@@ -1,7 +1,7 @@
 /** Calls a state machine under test as a node would. */
 
 import { sortedByKey } from "../codec/text.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { messageOf } from "../errors.ts";
 import type { AppliedCommand, MetadataChange, StateMachine } from "../interfaces/state-machine.ts";
 import type { StateRecord } from "../interfaces/verification.ts";

@@ -1,8 +1,8 @@
 /** Helpers for the cases of the transport conformance suite: members and clients that record their events. */
 
 import assert from "node:assert/strict";
-import type { BootstrapState } from "../core/bootstrap.ts";
-import type { Heartbeat } from "../core/message.ts";
+import type { BootstrapState } from "../../core/bootstrap.ts";
+import type { Heartbeat } from "../../core/message.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import { silentLogger } from "../util/logging.ts";
 import type {

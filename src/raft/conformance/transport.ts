@@ -9,7 +9,7 @@
  */
 
 import assert from "node:assert/strict";
-import type { Entry } from "../core/types.ts";
+import type { Entry } from "../../core/types.ts";
 import { MAX_CHUNK_BYTES } from "../interfaces/storage.ts";
 import type { PeerIdentity, PeerMessage, PeerRefusal } from "../interfaces/transport.ts";
 import { assertRejects, casesOf, command, plain, snapshotAt } from "./cases.ts";

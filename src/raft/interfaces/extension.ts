@@ -3,7 +3,7 @@
  * version can change it.
  */
 
-import type { LogIndex, NodeId, Term } from "../core/types.ts";
+import type { LogIndex, NodeId, Term } from "../../core/types.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { DefinitionStatus } from "./members.ts";
@@ -56,9 +56,7 @@ export interface Extension<Result = unknown> {
     check: (answer: unknown) => unknown,
   ) => unknown;
   /** Returns what turns an `ExactQuery` into a query whose answer is a text. `parse` gets the client's query. `outer` is as above. */
-  readonly exactQueries?: (outer: {
-    readonly query: unknown;
-  }) =>
+  readonly exactQueries?: (outer: { readonly query: unknown }) =>
     | {
         queryFor(
           text: string,

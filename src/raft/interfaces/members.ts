@@ -1,6 +1,6 @@
 /** Public types for cluster members and membership changes. They identify members by name instead of by node id. */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { SpaceLevel } from "./storage.ts";
 
 /** A member of the cluster. */

@@ -1,6 +1,6 @@
 /** Arguments and results of the calls that reach a state machine, at a member and at a client. */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { StateMachine } from "./state-machine.ts";
 import type { RaftError } from "../errors.ts";
 

@@ -1,6 +1,6 @@
 /** Sends a large durable state to an empty member as database files, which is faster than a snapshot. If that fails, the node sends a snapshot. */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 
 /** Delays a check after it has read this many bytes. If it rejects, the check skips the rest of the file. */
 export type Pace = (bytes: number) => Promise<void>;

@@ -1,7 +1,7 @@
 /** The storage interface: persists the log, the vote and snapshots. */
 
-import type { BootstrapRecord } from "../core/bootstrap.ts";
-import type { Entry, LogIndex, StoredState, Write } from "../core/types.ts";
+import type { BootstrapRecord } from "../../core/bootstrap.ts";
+import type { Entry, LogIndex, StoredState, Write } from "../../core/types.ts";
 import type { Backup } from "./state-machine.ts";
 
 /**

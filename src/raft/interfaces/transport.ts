@@ -1,8 +1,8 @@
 /** The transport interface: messages between members, and connections of clients to members. */
 
-import type { BootstrapState } from "../core/bootstrap.ts";
-import type { Message } from "../core/message.ts";
-import type { LogIndex, Member, NodeId, SnapshotMeta, Term } from "../core/types.ts";
+import type { BootstrapState } from "../../core/bootstrap.ts";
+import type { Message } from "../../core/message.ts";
+import type { LogIndex, Member, NodeId, SnapshotMeta, Term } from "../../core/types.ts";
 import type { Clock } from "./clock.ts";
 import type { Logger } from "./logger.ts";
 import type { SpaceLevel } from "./storage.ts";

@@ -1,6 +1,6 @@
 /** Types for verifying that all members have the same state: the records that a state machine provides, and the result of a check. */
 
-import type { LogIndex, Term } from "../core/types.ts";
+import type { LogIndex, Term } from "../../core/types.ts";
 
 /**
  * A part of the replicated state. `path` is the name of a table, a slash and a key, such as `"seats/A1"`. A state has at most 256 tables. `value`

@@ -4,8 +4,8 @@
  * differ from the other members' state.
  */
 
-import type { ApplyTask } from "../core/ready.ts";
-import type { CommandEntry, Entry, LogIndex, SnapshotMeta } from "../core/types.ts";
+import type { ApplyTask } from "../../core/ready.ts";
+import type { CommandEntry, Entry, LogIndex, SnapshotMeta } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import { isPromise } from "../util/promises.ts";
 import type { EntryRange, Storage } from "../interfaces/storage.ts";

@@ -4,9 +4,9 @@
  * votes and stores entries.
  */
 
-import { majority } from "../core/quorum.ts";
-import { configurationOf } from "../core/state.ts";
-import { transferTargetOf } from "../core/transfer.ts";
+import { majority } from "../../core/quorum.ts";
+import { configurationOf } from "../../core/state.ts";
+import { transferTargetOf } from "../../core/transfer.ts";
 import { rejection, type LeaderHint, type RaftError } from "../errors.ts";
 import { refusalError } from "./proposals.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";

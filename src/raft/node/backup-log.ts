@@ -8,7 +8,7 @@
 
 import { crc32 } from "node:zlib";
 import { decodeEntries, encodeEntries, EntryHeads } from "../codec/log-entries.ts";
-import type { Entry, LogIndex } from "../core/types.ts";
+import type { Entry, LogIndex } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES, type Storage } from "../interfaces/storage.ts";

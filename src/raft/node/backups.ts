@@ -1,7 +1,7 @@
 /** Captures the state of a running member for a backup. Only one backup runs at a time, because a captured state takes up memory. */
 
-import { clusterUidOf } from "../core/state.ts";
-import type { LogIndex } from "../core/types.ts";
+import { clusterUidOf } from "../../core/state.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { RaftError, rejection } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import { NO_QUERY, type Read } from "./reads.ts";

@@ -1,6 +1,6 @@
 /** Calls of a `RaftNode`: their options, the promise of one call, and promises that wait for the state of the node. */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { hasEnded, onAbort, reasonOf, type Scope } from "../util/scope.ts";

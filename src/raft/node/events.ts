@@ -1,11 +1,11 @@
 /** The events of a node: notices changes after each turn, and emits each of them on its own. */
 
 import type { EventEmitter } from "node:events";
-import { nameOf } from "../core/bootstrap.ts";
-import { failureToleranceOf } from "../core/health.ts";
-import { isVoter } from "../core/membership.ts";
-import { configurationOf } from "../core/state.ts";
-import type { LogIndex, NodeId, Role, Term } from "../core/types.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { failureToleranceOf } from "../../core/health.ts";
+import { isVoter } from "../../core/membership.ts";
+import { configurationOf } from "../../core/state.ts";
+import type { LogIndex, NodeId, Role, Term } from "../../core/types.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { MemberStatus } from "../interfaces/members.ts";

@@ -1,6 +1,6 @@
 /** Errors of a node that cannot continue, and the watches over its files and its thread pool. */
 
-import { InvariantViolation, type OldCopy } from "../core/assert.ts";
+import { InvariantViolation, type OldCopy } from "../../core/assert.ts";
 import { isRaftError, messageOf, RaftError, storageFailure } from "../errors.ts";
 import { Scope } from "../util/scope.ts";
 import type { Settings } from "./options.ts";

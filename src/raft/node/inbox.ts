@@ -1,8 +1,8 @@
 /** The queue of inputs for the core. */
 
-import type { Message } from "../core/message.ts";
-import type { Input } from "../core/ready.ts";
-import type { NodeId } from "../core/types.ts";
+import type { Message } from "../../core/message.ts";
+import type { Input } from "../../core/ready.ts";
+import type { NodeId } from "../../core/types.ts";
 import type { NodeLimits } from "./options.ts";
 import { atLimit } from "../util/bounds.ts";
 

@@ -6,7 +6,7 @@ import type { CompletionHandler } from "../interfaces/results.ts";
 import type { AnyDriver } from "./driver.ts";
 import { applyError } from "./failures.ts";
 import type { Settings } from "./options.ts";
-import { clusterTimeNow } from "../core/cluster-time.ts";
+import { clusterTimeNow } from "../../core/cluster-time.ts";
 import type { ExtendedCluster } from "../interfaces/extension.ts";
 
 export class LeaderTaskCaller {

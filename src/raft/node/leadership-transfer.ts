@@ -3,10 +3,10 @@
  * saves its state, and a member reports when it is ready again.
  */
 
-import { nameOf } from "../core/bootstrap.ts";
-import { has, membersOf } from "../core/membership.ts";
-import { configurationOf } from "../core/state.ts";
-import { transferTargetOf } from "../core/transfer.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { has, membersOf } from "../../core/membership.ts";
+import { configurationOf } from "../../core/state.ts";
+import { transferTargetOf } from "../../core/transfer.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import { format } from "../util/check-options.ts";
 import { NodeCall, type Waiters } from "./call.ts";

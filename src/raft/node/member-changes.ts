@@ -3,7 +3,7 @@
  * to ids, and waits until the new configuration is committed. A member that was removed then stops.
  */
 
-import { nameOf } from "../core/bootstrap.ts";
+import { nameOf } from "../../core/bootstrap.ts";
 import {
   configurationAt,
   isRemoved,
@@ -12,10 +12,10 @@ import {
   latest,
   membersOf,
   nextConfiguration,
-} from "../core/membership.ts";
-import { majority } from "../core/quorum.ts";
-import type { ChangeAnswer, Input } from "../core/ready.ts";
-import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
+} from "../../core/membership.ts";
+import { majority } from "../../core/quorum.ts";
+import type { ChangeAnswer, Input } from "../../core/ready.ts";
+import { clusterUidOf, configurationOf, type RaftState } from "../../core/state.ts";
 import type {
   Configuration,
   LoggedConfiguration,
@@ -24,7 +24,7 @@ import type {
   MembershipChange,
   NodeId,
   Term,
-} from "../core/types.ts";
+} from "../../core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
 import type { MemberChange, MembersChanged, NewMember } from "../interfaces/members.ts";
 import type { PeerIdentity } from "../interfaces/transport.ts";

@@ -1,7 +1,7 @@
 /** Opens and closes the data of a member: its storage, and the state of a durable state machine. */
 
-import { activeConfiguration, membersOf } from "../core/membership.ts";
-import type { LogIndex, StoredState } from "../core/types.ts";
+import { activeConfiguration, membersOf } from "../../core/membership.ts";
+import type { LogIndex, StoredState } from "../../core/types.ts";
 import type { DurableState } from "../interfaces/state-machine.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
 import { storageError } from "./failures.ts";

@@ -1,6 +1,6 @@
 /** Options of a node: their types, defaults and checks. */
 
-import { defaultRaftOptions, validateRaftOptions, type RaftOptions } from "../core/options.ts";
+import { defaultRaftOptions, validateRaftOptions, type RaftOptions } from "../../core/options.ts";
 import { randomId, systemRandom } from "../util/random.ts";
 import {
   anyFunction,

@@ -6,8 +6,8 @@
  * command, which certainly has no effect.
  */
 
-import type { Proposed, CallRefusal } from "../core/ready.ts";
-import type { Entry, EntryId, LogIndex, Term } from "../core/types.ts";
+import type { Proposed, CallRefusal } from "../../core/ready.ts";
+import type { Entry, EntryId, LogIndex, Term } from "../../core/types.ts";
 import { RaftError, rejection, type LeaderHint } from "../errors.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { NodeLimits } from "./options.ts";

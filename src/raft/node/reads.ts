@@ -6,9 +6,9 @@
  * If the state machine returns a `Wait`, the query runs again when it is woken. It needs no second confirmation: the state only gets newer.
  */
 
-import type { Input, ReadOutcome } from "../core/ready.ts";
-import type { RaftState } from "../core/state.ts";
-import type { LogIndex, Write } from "../core/types.ts";
+import type { Input, ReadOutcome } from "../../core/ready.ts";
+import type { RaftState } from "../../core/state.ts";
+import type { LogIndex, Write } from "../../core/types.ts";
 import { isRaftError, messageOf, rejection, type LeaderHint, type RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";

@@ -3,10 +3,10 @@
  * storing entries. It applies nothing and answers no clients in the meantime. Until the new state has arrived, a failure changes nothing.
  */
 
-import { nameOf } from "../core/bootstrap.ts";
-import { membersOf } from "../core/membership.ts";
-import { clusterUidOf, configurationOf, type RaftState } from "../core/state.ts";
-import type { NodeId } from "../core/types.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { membersOf } from "../../core/membership.ts";
+import { clusterUidOf, configurationOf, type RaftState } from "../../core/state.ts";
+import type { NodeId } from "../../core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection, type RaftErrorCode } from "../errors.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
 import { format } from "../util/check-options.ts";
@@ -16,9 +16,9 @@ import { inChunks } from "../interfaces/storage.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
 import type { Sources } from "./snapshots/incoming.ts";
 import { verdictFor } from "../cluster/verification/verdict.ts";
-import type { Progress } from "../core/progress.ts";
-import type { Input } from "../core/ready.ts";
-import { transferTargetOf } from "../core/transfer.ts";
+import type { Progress } from "../../core/progress.ts";
+import type { Input } from "../../core/ready.ts";
+import { transferTargetOf } from "../../core/transfer.ts";
 import { Scope } from "../util/scope.ts";
 import type { Settings } from "./options.ts";
 import type { Host } from "../cluster/part.ts";

@@ -3,10 +3,10 @@
  * members by name, not by the ids that the core uses.
  */
 
-import { nameOf } from "../core/bootstrap.ts";
-import { has, isVoter } from "../core/membership.ts";
-import { configurationOf, type RaftState, type StepDown } from "../core/state.ts";
-import type { RaftStatus } from "../core/status.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { has, isVoter } from "../../core/membership.ts";
+import { configurationOf, type RaftState, type StepDown } from "../../core/state.ts";
+import type { RaftStatus } from "../../core/status.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { DefinitionStatus, MemberStatus } from "../interfaces/members.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
@@ -14,12 +14,12 @@ import type { Verification } from "../interfaces/verification.ts";
 import type { AnyDriver } from "./driver.ts";
 import { describeObstacle } from "../cluster/peer-addresses.ts";
 import type { NodeLimits, Settings, SnapshotPolicy } from "./options.ts";
-import type { RaftOptions } from "../core/options.ts";
+import type { RaftOptions } from "../../core/options.ts";
 import { version } from "../util/environment.ts";
 import type { PastEvent } from "./events.ts";
-import { isStalled, failureToleranceOf } from "../core/health.ts";
+import { isStalled, failureToleranceOf } from "../../core/health.ts";
 import { logEndOf } from "./survivors.ts";
-import type { NodeId, TermRun } from "../core/types.ts";
+import type { NodeId, TermRun } from "../../core/types.ts";
 import type { Logger } from "../interfaces/logger.ts";
 
 /** Result of `RaftNode.status`. */

@@ -3,10 +3,10 @@
  * works on one run at a time, and the other commands wait in their order until there is room.
  */
 
-import { clusterTimeNow } from "../core/cluster-time.ts";
-import type { Raft } from "../core/raft.ts";
-import type { Leadership } from "../core/state.ts";
-import type { Term } from "../core/types.ts";
+import { clusterTimeNow } from "../../core/cluster-time.ts";
+import type { Raft } from "../../core/raft.ts";
+import type { Leadership } from "../../core/state.ts";
+import type { Term } from "../../core/types.ts";
 import type { RaftError } from "../errors.ts";
 import type { Run, Runner, Supervised } from "../interfaces/extension.ts";
 import type { DefinitionStatus } from "../interfaces/members.ts";

@@ -1,16 +1,16 @@
 /** Chooses among the members that are left of a cluster, and makes a backup from the storage of a stopped one. */
 
-import { nameOf } from "../core/bootstrap.ts";
-import { isUpToDate } from "../core/log.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { isUpToDate } from "../../core/log.ts";
 import {
   activeConfiguration,
   configurationsSince,
   isElectable,
   membersOf,
-} from "../core/membership.ts";
-import { hasQuorum } from "../core/quorum.ts";
-import { storedCommit } from "../core/state.ts";
-import type { EntryId, LogIndex, StoredState, TermRun } from "../core/types.ts";
+} from "../../core/membership.ts";
+import { hasQuorum } from "../../core/quorum.ts";
+import { storedCommit } from "../../core/state.ts";
+import type { EntryId, LogIndex, StoredState, TermRun } from "../../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";
 import { inChunks, type Storage } from "../interfaces/storage.ts";

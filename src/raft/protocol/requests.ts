@@ -31,7 +31,7 @@ import {
 import { anyText, arrayOf, natural, pack, unpackChecked, variants } from "../codec/rules.ts";
 import type { Accepted } from "../codec/rules.ts";
 import { anything, optional, trueOrFalse } from "../util/check-options.ts";
-import type { Confirmation } from "../core/types.ts";
+import type { Confirmation } from "../../core/types.ts";
 
 /** The kinds of queries. A lease read relies on the leader lease instead of a confirmation by a majority. */
 export type ReadType = "read" | "lease-read" | "local-read";

@@ -26,7 +26,7 @@ import {
   textOf,
   variants,
 } from "../codec/rules.ts";
-import type { LogIndex, Term } from "../core/types.ts";
+import type { LogIndex, Term } from "../../core/types.ts";
 import { ERROR_CODES, RaftError, type LeaderHint } from "../errors.ts";
 import { oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 import { SHED } from "../util/load-shedding.ts";

@@ -1,6 +1,6 @@
 /** The status of a node as clients see it, and its encoding. It is sent as a map, so later versions can add fields. */
 
-import type { LogIndex, Role, Term, TermRun } from "../core/types.ts";
+import type { LogIndex, Role, Term, TermRun } from "../../core/types.ts";
 import type { DefinitionStatus, MemberStatus } from "../interfaces/members.ts";
 import { SPACE_LEVELS, type DiskUsage, type SpaceLevel } from "../interfaces/storage.ts";
 import { anyText, arrayOf, namedFields, natural, pack, unpackChecked } from "../codec/rules.ts";

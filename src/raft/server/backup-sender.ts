@@ -3,7 +3,7 @@
  * state fills neither the memory nor the connection.
  */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../errors.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { CapturedState } from "../interfaces/state-machine.ts";

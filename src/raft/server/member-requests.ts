@@ -2,7 +2,7 @@
 
 import { pack } from "../codec/rules.ts";
 import { repairedRule, verificationRule } from "../codec/verification.ts";
-import type { LogIndex, Term } from "../core/types.ts";
+import type { LogIndex, Term } from "../../core/types.ts";
 import type { LeaderHint } from "../errors.ts";
 import type { MemberChange, MembersChanged } from "../interfaces/members.ts";
 import type { FirstState } from "../interfaces/state-machine.ts";

@@ -6,7 +6,7 @@
  * connections of a member share a limit for them.
  */
 
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { Clock, Timer } from "../interfaces/clock.ts";
 import type { Connection } from "../interfaces/transport.ts";
 import { encodeResponses, MAX_ITEMS_PER_FRAME, TARGET_FRAME_BYTES } from "../protocol/responses.ts";

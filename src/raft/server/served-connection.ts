@@ -12,7 +12,7 @@
 
 import { isExactQuery } from "../codec/exact-query.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../errors.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import { arrayFrom, naturalFrom, roughSizeOf } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";

@@ -1,10 +1,10 @@
 /** Keeps sessions in the metadata of a durable state. They are in tables in memory, and each flush gets the records that have changed. */
 
 import { sortedByKey } from "../codec/text.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { MetadataEntry, MetadataChange } from "../interfaces/state-machine.ts";
 import type { StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
-import { encodeSnapshot } from "../tables/records.ts";
+import { encodeSnapshot } from "../../tables/records.ts";
 
 /** The names of the tables of sessions begin with this text, and no other key of the metadata does. */
 const PREFIX = "session";

@@ -17,7 +17,7 @@ import {
   naturalFrom,
   roughSizeOf,
 } from "../codec/msgpack.ts";
-import type { LogIndex } from "../core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { RaftError } from "../errors.ts";
 import type { StateTable, Tables, ValueCodec } from "../interfaces/tables.ts";
 import { limitsFrom, numbersOf } from "../codec/sessions.ts";

@@ -8,7 +8,7 @@
  */
 
 import { crc32 } from "node:zlib";
-import type { LogIndex, Term } from "../core/types.ts";
+import type { LogIndex, Term } from "../../core/types.ts";
 import type { AppliedCommand } from "../interfaces/state-machine.ts";
 import type { StateTable, Tables } from "../interfaces/tables.ts";
 import { arrayFrom, decode, encode, naturalFrom } from "../codec/msgpack.ts";

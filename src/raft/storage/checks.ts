@@ -1,7 +1,7 @@
 /** Checks for damaged data, for data of other versions, and for callers that violate the contract of `Storage`. */
 
 import { RaftError } from "../errors.ts";
-import { isEarlier, type Format } from "../migrations/versions.ts";
+import { isEarlier, type Format } from "../../migrations/versions.ts";
 import { version } from "../util/environment.ts";
 
 /** Throws `RAFT_CORRUPT` if `condition` is false. Damaged data is never repaired or skipped. */

@@ -12,11 +12,11 @@
 
 import { bodyIn, encodeBlock } from "../codec/blocks.ts";
 import { encodedSize, encodeEntries, stretchesOf } from "../codec/log-entries.ts";
-import type { BootstrapRecord } from "../core/bootstrap.ts";
-import type { Entry, LogIndex, Write } from "../core/types.ts";
+import type { BootstrapRecord } from "../../core/bootstrap.ts";
+import type { Entry, LogIndex, Write } from "../../core/types.ts";
 import { RaftError, storageFailure } from "../errors.ts";
 import type { EntryRange, OpenedStorage, Storage, StorageIdentity } from "../interfaces/storage.ts";
-import { currentLogNames } from "../migrations/names.ts";
+import { currentLogNames } from "../../migrations/names.ts";
 import { hasMethods, throwIfInvalid } from "../util/check-options.ts";
 import { alreadyOpened, verify, verifyVersion } from "./checks.ts";
 import type { Checkpoint } from "./log/format.ts";

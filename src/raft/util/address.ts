@@ -2,7 +2,7 @@
 
 import { isIPv6 } from "node:net";
 import { rejection, RaftError } from "../errors.ts";
-import type { NodeId } from "../core/types.ts";
+import type { NodeId } from "../../core/types.ts";
 import type { PeerRefusal, TransportContext } from "../interfaces/transport.ts";
 
 export interface Address {

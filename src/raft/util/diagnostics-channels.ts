@@ -4,7 +4,7 @@
  */
 
 import { channel } from "node:diagnostics_channel";
-import type { LogIndex, Role, Term } from "../core/types.ts";
+import type { LogIndex, Role, Term } from "../../core/types.ts";
 
 /** The number of answered writes and reads, and the time in milliseconds for which all of them have waited. */
 type Traffic = Readonly<Record<"writes" | "writeMs" | "reads" | "readMs", number>>;

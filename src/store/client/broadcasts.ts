@@ -2,7 +2,7 @@
 
 import type { Calls } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
-import type { Confirmation } from "../../raft/core/types.ts";
+import type { Confirmation } from "../../core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import type { BroadcastsAnswer, Cursor } from "../protocol/broadcasts.ts";
 import type { StoreCalls } from "./calls.ts";

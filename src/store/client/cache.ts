@@ -12,7 +12,7 @@ import {
 } from "../../raft/util/check-options.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { prefixRule, type KeyChange } from "../protocol/changes.ts";

@@ -4,7 +4,7 @@ import type { Readable } from "node:stream";
 import { Calls } from "../../raft/client/calls.ts";
 import { RaftClient } from "../../raft/client/client.ts";
 import type { CallOptions, RaftClientOptions, ReadOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { MemberChange, MembersChanged } from "../../raft/interfaces/members.ts";
 import type { Verification } from "../../raft/interfaces/verification.ts";

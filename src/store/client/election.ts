@@ -2,7 +2,7 @@
 
 import { hostname } from "node:os";
 import { ruleOf } from "../../raft/codec/rules.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import {
   abortSignal,
   anyFunction,

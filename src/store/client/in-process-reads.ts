@@ -12,7 +12,7 @@ import { types } from "node:util";
 import { readRules, validateOptions } from "../../raft/util/check-options.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
-import type { LogIndex, Confirmation } from "../../raft/core/types.ts";
+import type { LogIndex, Confirmation } from "../../core/types.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { isPromise } from "../../raft/util/promises.ts";
 import { Scope } from "../../raft/util/scope.ts";

@@ -10,7 +10,7 @@ import {
   type Rules,
 } from "../../raft/util/check-options.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import type { Applied } from "../../raft/interfaces/results.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";

@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 import { callRules, checkOptions, type Rules } from "../../raft/util/check-options.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection, type RaftErrorCode } from "../../raft/errors.ts";
 import type { Clock, Timer } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";

@@ -10,7 +10,7 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
 import { nameRule, type AcquireCommand, type LockMode, type RequestId } from "../protocol/locks.ts";
 import type { ClientLease, ClientLeases, LeaseUse } from "./leases.ts";

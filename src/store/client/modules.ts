@@ -15,7 +15,7 @@ import { fromStored, orInvalid, toStored, type StoredValue } from "../protocol/v
 import type { OwnOutcome } from "../protocol/shared-memory.ts";
 import type { JobIds } from "../protocol/job-arguments.ts";
 import { runningStep, type Convert, type GetResult, type StoreCalls } from "./calls.ts";
-import type { Confirmation } from "../../raft/core/types.ts";
+import type { Confirmation } from "../../core/types.ts";
 
 /** A call of a command or a query of a module, as a client sends it. */
 export interface ModuleCall {

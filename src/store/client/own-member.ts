@@ -1,6 +1,6 @@
 /** Connects a client to the member in the same process, and caches the values read from that member (see `protocol/shared-memory.ts`). */
 
-import type { LogIndex, Confirmation } from "../../raft/core/types.ts";
+import type { LogIndex, Confirmation } from "../../core/types.ts";
 import { DeadlineTimer, onAbort } from "../../raft/util/scope.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import type {

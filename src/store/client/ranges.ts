@@ -2,7 +2,7 @@
 
 import { callRules, checkOptions, format } from "../../raft/util/check-options.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import { allPages, pageOf, rangeQuery } from "../protocol/ranges.ts";
 import type { RangeOptions, RangePage, ScanOptions } from "../protocol/ranges.ts";

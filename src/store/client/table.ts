@@ -2,7 +2,7 @@
 
 import type { Calls } from "../../raft/client/calls.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import {

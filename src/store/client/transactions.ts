@@ -6,7 +6,7 @@
 import { anything, callRules, checkOptions, format } from "../../raft/util/check-options.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import { retryDelay, type CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, rejection, type RaftError } from "../../raft/errors.ts";
 import type { Applied } from "../../raft/interfaces/results.ts";
 import type { Rules } from "../../raft/util/check-options.ts";

@@ -4,7 +4,7 @@ import type { Calls } from "../../raft/client/calls.ts";
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
 import { detached } from "../../raft/codec/msgpack.ts";
 import { compareText } from "../../raft/codec/text.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import {
   abortSignal,

@@ -2,7 +2,7 @@
 
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
-import type { MemberInfo } from "../../raft/replicate/member-info.ts";
+import type { MemberInfo } from "../../replicate/member/member-info.ts";
 import type { WorkerRelease } from "../protocol/releases.ts";
 import type { Settings } from "./options.ts";
 

@@ -3,7 +3,7 @@
 import { MessageChannel, type MessagePort } from "node:worker_threads";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
-import type { LevelHost } from "../../raft/tables/level-host.ts";
+import type { LevelHost } from "../../tables/leveldb/level-host.ts";
 import type { InProcessReads } from "../client/in-process-reads.ts";
 import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
 

@@ -6,7 +6,7 @@
  * other leader accepts a retry.
  */
 
-import type { Term } from "../../raft/core/types.ts";
+import type { Term } from "../../core/types.ts";
 import { RaftError, rejection } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";

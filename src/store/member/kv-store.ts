@@ -12,7 +12,7 @@ import type {
   ServerExtension,
   ServerOptions,
 } from "../../raft/server/with-clients.ts";
-import { memoryTables } from "../../raft/tables/memory.ts";
+import { memoryTables } from "../../tables/memory.ts";
 import {
   anyFunction,
   checkOptions,
@@ -21,7 +21,7 @@ import {
   spreadGroup,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
-import { STORE_MIGRATIONS } from "../migrations/records.ts";
+import { STORE_MIGRATIONS } from "../../migrations/store/records.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../protocol/bounds.ts";
 import { StoreMachine, type StoreQuery } from "./state-machine.ts";
 import { callsIn, canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";

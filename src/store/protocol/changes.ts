@@ -9,7 +9,7 @@
  * Numbers are big-endian, and text is UTF-8. The field `size` is the total length of all fields of the change.
  */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import {
   ByteReader,
   ByteWriter,

@@ -2,7 +2,7 @@
 
 import { isError } from "../../raft/errors.ts";
 import { isObject, objectFrom, putField } from "../../raft/util/check-options.ts";
-import { currentErrorField } from "../migrations/error-codes.ts";
+import { currentErrorField } from "../../migrations/store/error-codes.ts";
 import { isPlainObject, isValidDate, textOf } from "./plain-data.ts";
 
 /** Maximum length of the message of an error, and of its fields together. */

@@ -1,6 +1,6 @@
 /** The operations on keys, and the queries for them. An operation is a command of its own, or a part of a transaction. */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { FullDiskAdvice } from "../../raft/interfaces/state-machine.ts";
 import { integer, must, optional, trueOrFalse, type Rule } from "../../raft/util/check-options.ts";
 import { fields, ruleOf, variants } from "../../raft/codec/rules.ts";

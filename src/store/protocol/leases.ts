@@ -1,7 +1,7 @@
 /** The commands for leases, and the query that lists them. */
 
 import { arrayOf, type Variant } from "../../raft/codec/rules.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { integer, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { command, OF_HOLDER, OF_LEADER, resultOf, type CommandIn } from "./declarations.ts";
 import type { Bare } from "./results.ts";

@@ -1,6 +1,6 @@
 /** The commands and queries for locks and semaphores. */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { integer, oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";
 import { fields, type Fields } from "../../raft/codec/rules.ts";
 import { command, OTHER_DATA, resultOf, type CommandIn } from "./declarations.ts";

@@ -15,7 +15,7 @@ import {
   variants,
   type Accepted,
 } from "../../raft/codec/rules.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { isError, rejection, type RaftError } from "../../raft/errors.ts";
 import { MAX_BATCHED_CALLS } from "../../raft/codec/sessions.ts";
 import { must, oneOf, optional, trueOrFalse } from "../../raft/util/check-options.ts";

@@ -3,7 +3,7 @@
  * of reading one key, so that query also has a short form: only the key. The answer to the short form is a `PackedValue`.
  */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import { arrayOf, pack, ruleOf, unpack, variants, type Variant } from "../../raft/codec/rules.ts";
 import type { CallCount } from "./events.ts";

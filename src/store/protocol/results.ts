@@ -1,6 +1,6 @@
 /** The results of commands and the answers to queries. */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { StoredValue } from "./values.ts";
 
 /**

@@ -10,7 +10,7 @@
  * lease ends at the same moment could get them.
  */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { OK } from "../protocol/results.ts";
 import { itemsIn, leaseOf, leasesIn, type StoreCommand } from "../protocol/commands.ts";
 import type { Budget, Chore, Times } from "./budget.ts";

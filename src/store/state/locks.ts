@@ -3,7 +3,7 @@
  * request. The queue of a lock is a linked list of records, so each step takes constant time, however many requests wait.
  */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { StateTable } from "../../raft/interfaces/tables.ts";
 import { runSteps, type Steps } from "../../raft/util/promises.ts";
 import type {

@@ -1,6 +1,6 @@
 /** The position and the time of a command, and the functions that execute commands. */
 
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import type { CommandType, Obstacle, StoreCommand, ResultOf } from "../protocol/commands.ts";
 
 /** The log index and the time of a command. Both are the same on every member. */

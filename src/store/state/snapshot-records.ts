@@ -1,8 +1,8 @@
 /** Reads the keys, jobs and schedules in the snapshot of a store, without loading it. */
 
 import { decode } from "../../raft/codec/msgpack.ts";
-import { recordsInSnapshot } from "../../raft/tables/records.ts";
-import { STORE_MIGRATIONS } from "../migrations/records.ts";
+import { recordsInSnapshot } from "../../tables/records.ts";
+import { STORE_MIGRATIONS } from "../../migrations/store/records.ts";
 import { FORMAT_VERSION } from "../protocol/commands.ts";
 import type { ReleaseRecord } from "../protocol/releases.ts";
 import { RaftError } from "../../raft/errors.ts";

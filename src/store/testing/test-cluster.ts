@@ -2,7 +2,7 @@
 
 import { isDate } from "node:util/types";
 import { Calls } from "../../raft/client/calls.ts";
-import { draw, seedFrom } from "../../raft/core/state.ts";
+import { draw, seedFrom } from "../../core/state.ts";
 import { codeOf, rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { storeCalls, type StoreCalls } from "../client/calls.ts";

@@ -11,7 +11,7 @@ import { kvStore, type StoreOptions } from "../member/kv-store.ts";
 import { SECOND_RUN_AFTER_MS } from "../member/releases/check.ts";
 import { RaftNode } from "../../raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../raft/storage/memory.ts";
-import { memoryTables } from "../../raft/tables/memory.ts";
+import { memoryTables } from "../../tables/memory.ts";
 import { MemoryNetwork } from "../../raft/transport/memory.ts";
 import { TestClock, type TestLoop } from "./test-clock.ts";
 import type { Pass } from "../state/releases.ts";

@@ -15,7 +15,7 @@
 import { createHash } from "node:crypto";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
-import type { LogIndex } from "../../raft/core/types.ts";
+import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, rejection } from "../../raft/errors.ts";
 import { identifier, isObject } from "../../raft/util/check-options.ts";
 import { randomBits } from "../../raft/util/random.ts";

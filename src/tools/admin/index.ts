@@ -6,7 +6,7 @@ export type { Backup } from "../../raft/interfaces/state-machine.ts";
 export { readLog, verifyLog } from "./log.ts";
 export type { DescribedEntry, LogContent, LogRange, LogVerdict } from "./log.ts";
 export type { Damage } from "../../raft/storage/log/inspection.ts";
-export { restoreBackup } from "../../raft/replicate/backups.ts";
+export { restoreBackup } from "../../replicate/member/backups.ts";
 export { bootstrapCluster, resumeJobs, withJobs } from "./bootstrap.ts";
 export type { FirstMember } from "./bootstrap.ts";
 export { rescueRunning, rescueStopped } from "./rescue.ts";

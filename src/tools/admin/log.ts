@@ -1,13 +1,13 @@
 /** Reads and checks the log of a stopped member, without changing anything. */
 
 import { isUtf8 } from "node:buffer";
-import { nameOf } from "../../raft/core/bootstrap.ts";
-import { has, membersOf } from "../../raft/core/membership.ts";
-import type { Configuration, Entry } from "../../raft/core/types.ts";
+import { nameOf } from "../../core/bootstrap.ts";
+import { has, membersOf } from "../../core/membership.ts";
+import type { Configuration, Entry } from "../../core/types.ts";
 import type { RaftError } from "../../raft/errors.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../store/protocol/commands.ts";
 import { decodeSessionCommand } from "../../raft/codec/sessions.ts";
-import { summaryOfRun } from "../../raft/definition/run-summary.ts";
+import { summaryOfRun } from "../../replicate/definition/run-summary.ts";
 import { LogInspection, type Damage } from "../../raft/storage/log/inspection.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
 import { isObject } from "../../raft/util/check-options.ts";

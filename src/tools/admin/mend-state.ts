@@ -5,15 +5,15 @@
  * each other's gaps, and both go on to the third. A state is left out if the commands on its way read a damaged record, or read in a gap.
  */
 
-import { storedCommit } from "../../raft/core/state.ts";
-import type { LogIndex, StoredState } from "../../raft/core/types.ts";
+import { storedCommit } from "../../core/state.ts";
+import type { LogIndex, StoredState } from "../../core/types.ts";
 import type { StateMachine } from "../../raft/interfaces/state-machine.ts";
 import type { Storage } from "../../raft/interfaces/storage.ts";
 import { entriesAfter } from "../../raft/node/backup-log.ts";
-import { Database, isIntact, STAGED } from "../../raft/tables/database.ts";
-import { LevelTableStore, readListeners } from "../../raft/tables/level.ts";
-import { decodeKey, type TableChange } from "../../raft/tables/records.ts";
-import { emptyStage } from "../../raft/tables/stage.ts";
+import { Database, isIntact, STAGED } from "../../tables/database.ts";
+import { LevelTableStore, readListeners } from "../../tables/leveldb/level.ts";
+import { decodeKey, type TableChange } from "../../tables/records.ts";
+import { emptyStage } from "../../tables/stage.ts";
 import { covers, salvage, type KeyGap } from "./salvage.ts";
 
 /** A stopped member. */

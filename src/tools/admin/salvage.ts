@@ -8,11 +8,11 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { codeOf } from "../../raft/errors.ts";
-import { isIntact } from "../../raft/tables/database.ts";
-import * as format from "../../raft/tables/level-check.ts";
-import { isLog } from "../../raft/tables/level-database.ts";
-import { filesIn, LevelTableStore, OLD_DATABASE } from "../../raft/tables/level.ts";
-import type { TableChange } from "../../raft/tables/records.ts";
+import { isIntact } from "../../tables/database.ts";
+import * as format from "../../tables/leveldb/level-check.ts";
+import { isLog } from "../../tables/leveldb/level-database.ts";
+import { filesIn, LevelTableStore, OLD_DATABASE } from "../../tables/leveldb/level.ts";
+import type { TableChange } from "../../tables/records.ts";
 import { rename, rm } from "../../raft/util/folders.ts";
 
 /** The keys from `first` to `last`. In a damaged block, records can be missing or old. */

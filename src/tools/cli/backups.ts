@@ -13,7 +13,7 @@ import { formatAddress, parseAddress } from "../../raft/util/address.ts";
 import { removeAtExit, rm } from "../../raft/util/folders.ts";
 import { onAbort } from "../../raft/util/scope.ts";
 import { STORE_NAME } from "../../index.ts";
-import { STATE } from "../../raft/replicate/data-folder.ts";
+import { STATE } from "../../replicate/member/data-folder.ts";
 import { storeIn } from "../../store/embed/member.ts";
 import {
   describeBackup,

@@ -17,9 +17,9 @@ import type {
 import type { StateTable, Tables } from "../../../src/raft/interfaces/tables.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import type { StoreParts } from "../../../src/store/member/kv-store.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { levelTables } from "../../../src/raft/tables/level.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { levelTables } from "../../../src/tables/leveldb/level.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import { durableStateConformance } from "../../../src/raft/conformance/state-machine.ts";
 import type { DurableStateFixture } from "../../../src/raft/conformance/state-machine.ts";
 import { failure, outcome } from "../../store/support/client.ts";
@@ -27,7 +27,7 @@ import { FakeCluster } from "../../store/support/fake-cluster.ts";
 import { Cluster } from "../../support/cluster.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { seededRandom } from "../../support/random.ts";
-import { numberCodec, TestDisk } from "../tables/support.ts";
+import { numberCodec, TestDisk } from "../../tables/support.ts";
 import { quickConformance } from "../../support/conformance.ts";
 
 class Counter implements StateMachine<number, unknown, number> {

@@ -3,8 +3,8 @@
 import { describe, expect, test } from "vitest";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
-import { jsonCommand } from "../../../src/raft/definition/commands.ts";
-import { jsonState } from "../../../src/raft/definition/json-state.ts";
+import { jsonCommand } from "../../../src/replicate/definition/commands.ts";
+import { jsonState } from "../../../src/replicate/definition/json-state.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import { Notifier } from "../../../src/raft/interfaces/waiting.ts";
 import { World } from "../../store/support/world.ts";

@@ -1,7 +1,7 @@
 /** Which peers a member accepts. */
 
 import { expect, test } from "vitest";
-import type { LoggedConfiguration } from "../../../src/raft/core/types.ts";
+import type { LoggedConfiguration } from "../../../src/core/types.ts";
 import type { PeerIdentity } from "../../../src/raft/interfaces/transport.ts";
 import { refusalOf } from "../../../src/raft/cluster/peer-addresses.ts";
 

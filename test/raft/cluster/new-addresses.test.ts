@@ -1,8 +1,8 @@
 /** Only an address that works enters the log (rule 93). */
 
 import { expect, test } from "vitest";
-import { membersOf } from "../../../src/raft/core/membership.ts";
-import { configurationOf } from "../../../src/raft/core/state.ts";
+import { membersOf } from "../../../src/core/membership.ts";
+import { configurationOf } from "../../../src/core/state.ts";
 import { start } from "../../store/embed/members.ts";
 import { Cluster } from "../../support/cluster.ts";
 import { freePorts, temporaryFolder } from "../../tools/cli/support.ts";

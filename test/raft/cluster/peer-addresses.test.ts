@@ -1,9 +1,9 @@
 /** The peers of a member, and the order in which their addresses are tried. */
 
 import { expect, test } from "vitest";
-import type { RaftState } from "../../../src/raft/core/state.ts";
-import type { PeerStatus } from "../../../src/raft/core/status.ts";
-import type { LogIndex, LoggedConfiguration } from "../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../src/core/state.ts";
+import type { PeerStatus } from "../../../src/core/status.ts";
+import type { LogIndex, LoggedConfiguration } from "../../../src/core/types.ts";
 import { Members } from "../../../src/raft/cluster/peer-addresses.ts";
 
 const ELECTION_TIMEOUT_MS = 500;

@@ -6,7 +6,7 @@ import {
   encodeEntries,
   verifyChecksums,
 } from "../../../src/raft/codec/log-entries.ts";
-import type { Configuration, Entry, RequestedChange } from "../../../src/raft/core/types.ts";
+import type { Configuration, Entry, RequestedChange } from "../../../src/core/types.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 
 const number = fc.oneof(fc.nat(), fc.maxSafeNat());

@@ -10,14 +10,14 @@ import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { MetadataChange, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { levelTables } from "../../../src/raft/tables/level.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { levelTables } from "../../../src/tables/leveldb/level.ts";
 import { durableStateConformance } from "../../../src/raft/conformance/state-machine.ts";
 import type { DurableStateFixture } from "../../../src/raft/conformance/state-machine.ts";
 import { command, range, samplesOf, withoutLifetimes } from "../../store/support/histories.ts";
 import { DurableJournal, type StateDisk } from "../../support/durable-journal.ts";
 import { failedCases } from "./support.ts";
-import { TestDisk } from "../tables/support.ts";
+import { TestDisk } from "../../tables/support.ts";
 import { quickConformance } from "../../support/conformance.ts";
 
 const [commandsOf, rangesOf] = [await samplesOf(command, 60), await samplesOf(range, 10)];

@@ -1,6 +1,6 @@
 /** A simple and correct `Storage` in memory. The tests derive wrong storages from it, with one mistake each. */
 
-import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
+import type { BootstrapRecord } from "../../../src/core/bootstrap.ts";
 import type {
   Entry,
   EntryId,
@@ -9,9 +9,9 @@ import type {
   SnapshotMeta,
   TermRun,
   Write,
-} from "../../../src/raft/core/types.ts";
+} from "../../../src/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
-import { emptySnapshot } from "../../../src/raft/core/log.ts";
+import { emptySnapshot } from "../../../src/core/log.ts";
 import type {
   EntryRange,
   OpenedStorage,

@@ -1,7 +1,7 @@
 /** Tests that the storage conformance suite accepts a correct storage and detects mistakes in others. */
 
 import { describe, expect, test } from "vitest";
-import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
+import type { BootstrapRecord } from "../../../src/core/bootstrap.ts";
 import type {
   Entry,
   EntryId,
@@ -9,7 +9,7 @@ import type {
   LoggedConfiguration,
   SnapshotMeta,
   Write,
-} from "../../../src/raft/core/types.ts";
+} from "../../../src/core/types.ts";
 import type {
   EntryRange,
   OpenedStorage,

@@ -4,7 +4,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { nameOf } from "../../../src/raft/core/bootstrap.ts";
+import { nameOf } from "../../../src/core/bootstrap.ts";
 import type { RaftError } from "../../../src/raft/errors.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";

@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import { RaftError } from "../../../src/raft/errors.ts";
-import { loadWhenOpen } from "../../../src/raft/tables/load-when-open.ts";
+import { loadWhenOpen } from "../../../src/tables/load-when-open.ts";
 import { Ledgers, resultsOf } from "./support/ledger.ts";
 
 const ALL_EQUAL = { n1: "equal", n2: "equal", n3: "equal" };

@@ -1,8 +1,8 @@
 /** Tests of the queue of inputs for the next turn. */
 
 import { expect, test } from "vitest";
-import type { Message } from "../../../src/raft/core/message.ts";
-import type { CommandEntry } from "../../../src/raft/core/types.ts";
+import type { Message } from "../../../src/core/message.ts";
+import type { CommandEntry } from "../../../src/core/types.ts";
 import { Inbox } from "../../../src/raft/node/inbox.ts";
 import { defaultNodeLimits } from "../../../src/raft/node/options.ts";
 

@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Entry } from "../../../src/raft/core/types.ts";
+import type { Entry } from "../../../src/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
 import { defaultNodeLimits, type NodeLimits } from "../../../src/raft/node/options.ts";

@@ -4,8 +4,8 @@
 import { describe, expect, test } from "vitest";
 import type { Backup } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../src/raft/interfaces/storage.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
-import { numberCodec } from "../tables/support.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
+import { numberCodec } from "../../tables/support.ts";
 import { Ledgers, resultsOf } from "./support/ledger.ts";
 import { watch, Wire } from "./support/outcome.ts";
 

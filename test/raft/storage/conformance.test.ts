@@ -4,7 +4,7 @@ import { Level } from "level";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { commandsFrom, snapshotAt } from "../../../src/raft/conformance/cases.ts";
 import { storageConformance, type StorageFixture } from "../../../src/raft/conformance/storage.ts";
-import type { Write } from "../../../src/raft/core/index.ts";
+import type { Write } from "../../../src/core/index.ts";
 import {
   fileStorage,
   keyValueStorage,

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Entry } from "../../../src/raft/core/types.ts";
+import type { Entry } from "../../../src/core/types.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
 import type { LogFolder } from "../../../src/raft/storage/log/folder.ts";
 import { LogInspection } from "../../../src/raft/storage/log/inspection.ts";

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Entry } from "../../../src/raft/core/types.ts";
+import type { Entry } from "../../../src/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 import { HEADER_BYTES, recordAt, seedOf } from "../../../src/raft/storage/log/format.ts";
 import type { Crash, FaultyDisk } from "../../support/faulty-disk.ts";

@@ -1,7 +1,7 @@
 /** Tests of the log storage: the order of its writes, its reactions to failures, its guard and its snapshots. */
 
 import { beforeEach, describe, expect, test } from "vitest";
-import type { SnapshotMeta, Write } from "../../../src/raft/core/types.ts";
+import type { SnapshotMeta, Write } from "../../../src/core/types.ts";
 import type { RaftError } from "../../../src/raft/errors.ts";
 import type { OpenedStorage } from "../../../src/raft/interfaces/storage.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";

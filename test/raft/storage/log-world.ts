@@ -12,10 +12,10 @@ import type {
   LoggedConfiguration,
   SnapshotMeta,
   Write,
-} from "../../../src/raft/core/types.ts";
+} from "../../../src/core/types.ts";
 import { RaftError } from "../../../src/raft/errors.ts";
 import type { OpenedStorage } from "../../../src/raft/interfaces/storage.ts";
-import { emptySnapshot } from "../../../src/raft/core/log.ts";
+import { emptySnapshot } from "../../../src/core/log.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import { FaultyDisk, type Call, type Crash, type Fate } from "../../support/faulty-disk.ts";
 import { seededRandom } from "../../support/random.ts";

@@ -1,14 +1,14 @@
 /** Creates writes, entries and identities for tests of storages. */
 
-import type { BootstrapRecord } from "../../../src/raft/core/bootstrap.ts";
+import type { BootstrapRecord } from "../../../src/core/bootstrap.ts";
 import type {
   CommandEntry,
   ConfigurationEntry,
   HardState,
   SnapshotMeta,
   Write,
-} from "../../../src/raft/core/types.ts";
-import { emptySnapshot } from "../../../src/raft/core/log.ts";
+} from "../../../src/core/types.ts";
+import { emptySnapshot } from "../../../src/core/log.ts";
 import type { StorageIdentity } from "../../../src/raft/interfaces/storage.ts";
 
 export const identity: StorageIdentity = {

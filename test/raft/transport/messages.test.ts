@@ -1,7 +1,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { MAX_LISTED_MEMBERS } from "../../../src/raft/core/bootstrap.ts";
-import type { Configuration, Entry, EntryId, SnapshotMeta } from "../../../src/raft/core/types.ts";
+import { MAX_LISTED_MEMBERS } from "../../../src/core/bootstrap.ts";
+import type { Configuration, Entry, EntryId, SnapshotMeta } from "../../../src/core/types.ts";
 import { encodedSize } from "../../../src/raft/codec/log-entries.ts";
 import { frameOf, FrameParser } from "../../../src/raft/transport/frame.ts";
 import { decodeMessage, encodeMessage, isBulk } from "../../../src/raft/transport/messages.ts";

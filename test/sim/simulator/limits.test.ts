@@ -12,7 +12,7 @@ import {
   USUAL_LIMITS,
 } from "../../../sim/simulator/schedule/limits.ts";
 import { canBeSimulated } from "../../../sim/tools/coverage/scope.ts";
-import { defaultRaftOptions } from "../../../src/raft/core/options.ts";
+import { defaultRaftOptions } from "../../../src/core/options.ts";
 import { defaultNodeLimits } from "../../../src/raft/node/options.ts";
 
 /** Finds a constant that limits a number or a size. Durations are left to the drills, and a part shrinks with its bound. */

@@ -1,7 +1,7 @@
 /** A simulated disk with its own scheduler, for tests, and processes that have a log storage open on it. */
 
 import { expect } from "vitest";
-import type { Write } from "../../../src/raft/core/types.ts";
+import type { Write } from "../../../src/core/types.ts";
 import { LogStorage } from "../../../src/raft/storage/log/storage.ts";
 import { Device } from "../../../sim/simulator/disk/device.ts";
 import { LogDisk } from "../../../sim/simulator/disk/log-disk.ts";

@@ -74,7 +74,7 @@ test.each([
 async function exploreMutated(find: string, replace: string, setup: BootstrapSetup) {
   const folder = mkdtempSync(join(tmpdir(), "quorate-bootstrap-"));
   try {
-    copyMutated(root, folder, [{ file: "src/raft/core/bootstrap.ts", find, replace }]);
+    copyMutated(root, folder, [{ file: "src/core/bootstrap.ts", find, replace }]);
     const url = pathToFileURL(join(folder, "sim", "tools", "model-checker", "bootstrap.ts")).href;
     const changed = (await import(url)) as { exploreBootstrap: typeof exploreBootstrap };
     return changed.exploreBootstrap(setup).found?.violation;

@@ -80,10 +80,10 @@ test("functions without a name, and those that do nothing, are not reported as u
 
 test("a function must be called unless its file is not simulated, or the list has it for this file", () => {
   expect(mustBeCalled("raft/transport/tcp.ts", "send")).toBe(false);
-  expect(mustBeCalled("raft/core/raft.ts", "clone")).toBe(false);
-  expect(mustBeCalled("raft/core/raft.ts", "cloneAll")).toBe(true);
-  expect(mustBeCalled("raft/core/log.ts", "clone")).toBe(true);
-  expect(mustBeCalled("raft/core/raft.ts", "*")).toBe(true);
+  expect(mustBeCalled("core/raft.ts", "clone")).toBe(false);
+  expect(mustBeCalled("core/raft.ts", "cloneAll")).toBe(true);
+  expect(mustBeCalled("core/log.ts", "clone")).toBe(true);
+  expect(mustBeCalled("core/raft.ts", "*")).toBe(true);
 });
 
 test("all functions that need not be called exist", () => {

@@ -14,7 +14,7 @@ import { afterMove, type Move, type Server } from "../../../sim/tools/model-chec
 import { Visited } from "../../../sim/tools/model-checker/visited.ts";
 import { Worlds, type World } from "../../../sim/tools/model-checker/world.ts";
 import { beginningOf, type Setup } from "../../../sim/tools/model-checker/beginning.ts";
-import type { Message } from "../../../src/raft/core/message.ts";
+import type { Message } from "../../../src/core/message.ts";
 import { readMutants, type Change } from "../../../sim/tools/mutants/mutant.ts";
 import { copyMutated } from "./mutated.ts";
 
@@ -85,7 +85,7 @@ test("rule 73: a lost disk leads to a second leader or loses a committed entry o
   const change = { before: [0, 1, 2], after: [0, 2] };
   const find = "  return configurationOf(state).voters.length > 0;";
   const changed = await copyWith("empty-disk", [
-    { file: "src/raft/core/election.ts", find, replace: "  return true;" },
+    { file: "src/core/election.ts", find, replace: "  return true;" },
   ]);
   for (const [setup, message] of [
     [setupOf(3, { timeouts: 2, wipes: 1 }), /^n\d and n\d both lead term 1$/],
@@ -103,7 +103,7 @@ test("rule 109: the news that a leader is gone violates no property, unless a fo
   const setup = { ...setupOf(2, { timeouts: 3 }), options: { preVote: true, checkQuorum: true } };
   const find = "  state.stickyUntil = state.promisedUntil;";
   const changed = await copyWith("gone", [
-    { file: "src/raft/core/election.ts", find, replace: `${find} state.votedFor = undefined;` },
+    { file: "src/core/election.ts", find, replace: `${find} state.votedFor = undefined;` },
   ]);
   const { found } = changed.explore(setup);
   expect(found && changed.storyOf(setup, found)).toMatch(

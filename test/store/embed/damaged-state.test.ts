@@ -16,9 +16,9 @@ import {
   type RaftError,
 } from "../../../src/index.ts";
 import { fileStorage, MemoryNetwork, RaftNode } from "../../../src/raft/index.ts";
-import { LevelTableStore, levelTables } from "../../../src/raft/tables/level.ts";
-import type { TableChange } from "../../../src/raft/tables/records.ts";
-import { numberCodec } from "../../raft/tables/support.ts";
+import { LevelTableStore, levelTables } from "../../../src/tables/leveldb/level.ts";
+import type { TableChange } from "../../../src/tables/records.ts";
+import { numberCodec } from "../../tables/support.ts";
 import { LONG_TIMEOUT_MS, Program, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";

@@ -8,7 +8,7 @@ import { join } from "node:path";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import type { Embedded, EmbedOptions } from "../../../src/index.ts";
 import { MemberClient } from "../../../src/raft/client/index.ts";
-import { addressFor } from "../../../src/raft/replicate/identity.ts";
+import { addressFor } from "../../../src/replicate/member/identity.ts";
 import { settingsOf } from "../../../src/store/embed/options.ts";
 import { freePorts, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, start } from "./members.ts";

@@ -9,7 +9,7 @@ import { build } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { defineModule, embed, table, type Embedded } from "../../../src/index.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { readMemberInfo } from "../../../src/raft/replicate/member-info.ts";
+import { readMemberInfo } from "../../../src/replicate/member/member-info.ts";
 import { clientSettings, DEFAULT_ENDPOINTS } from "../../../src/tools/cli/arguments.ts";
 import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ROOT } from "../../support/example.ts";

@@ -8,7 +8,7 @@ import { defineModule, table } from "../../../src/store/protocol/define-module.t
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { WallTime } from "../../../src/store/state/wall-time.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 
 const HOUR = 3_600_000;
 

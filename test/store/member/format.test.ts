@@ -11,10 +11,10 @@ import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { storeOfBuild, type StoreParts } from "../../../src/store/member/kv-store.ts";
 import type { NodeOptions, RaftNode } from "../../../src/raft/node/node.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import { Cluster } from "../../support/cluster.ts";
-import { TestDisk } from "../../raft/tables/support.ts";
+import { TestDisk } from "../../tables/support.ts";
 
 const IDS = ["n1", "n2", "n3"];
 

@@ -8,7 +8,7 @@ import { versionedValueCodec } from "../../../src/store/state/record-codecs.ts";
 import { Scans } from "../../../src/store/member/scans.ts";
 import { View, Views } from "../../../src/store/member/views.ts";
 import { Allowance } from "../../../src/store/member/modules/memory-limit.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { answerOf } from "../../support/waits.ts";
 import { World } from "../support/world.ts";

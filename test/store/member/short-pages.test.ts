@@ -3,9 +3,9 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { defineModule, table } from "../../../src/index.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { LevelTableStore } from "../../../src/raft/tables/level.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { LevelTableStore } from "../../../src/tables/leveldb/level.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
 import { plainCodec } from "../../../src/store/state/record-codecs.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";

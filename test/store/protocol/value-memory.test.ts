@@ -3,9 +3,9 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { encode } from "../../../src/raft/codec/msgpack.ts";
-import { commandFrom } from "../../../src/raft/definition/commands.ts";
-import { HeldState } from "../../../src/raft/definition/held-state.ts";
-import { copyOf, fromText, toText } from "../../../src/raft/definition/values.ts";
+import { commandFrom } from "../../../src/replicate/definition/commands.ts";
+import { HeldState } from "../../../src/replicate/definition/held-state.ts";
+import { copyOf, fromText, toText } from "../../../src/raft/codec/values.ts";
 import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-result.ts";
 import { decodeRequests } from "../../../src/raft/protocol/requests.ts";
 import { data, jsonIn } from "../../../src/store/http/shapes.ts";

@@ -3,7 +3,7 @@
 
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import { clientIndex } from "../../../src/store/client/table.ts";
 import type { StoreCalls } from "../../../src/store/client/calls.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";

@@ -17,8 +17,8 @@ import type { TransactionOperation } from "../../../src/store/protocol/transacti
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { roughSizeOf } from "../../../src/raft/codec/msgpack.ts";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
-import { TestDisk } from "../../raft/tables/support.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
+import { TestDisk } from "../../tables/support.ts";
 import { command as keyCommand, operation as keyOperation } from "../support/histories.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { World } from "../support/world.ts";

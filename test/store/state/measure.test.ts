@@ -3,9 +3,9 @@
 
 import { createHash, randomBytes } from "node:crypto";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { durableTables } from "../../../src/raft/tables/durable.ts";
+import { durableTables } from "../../../src/tables/durable.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
-import { LevelTableStore } from "../../../src/raft/tables/level.ts";
+import { LevelTableStore } from "../../../src/tables/leveldb/level.ts";
 import { measure } from "../../../src/store/state/measure.ts";
 import { bytesCodec } from "../../../src/store/state/record-codecs.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";

@@ -2,7 +2,7 @@ import { describe, expect, test, vi } from "vitest";
 import { Wait } from "../../../src/raft/interfaces/waiting.ts";
 import { rejection } from "../../../src/raft/errors.ts";
 import type { StateTable } from "../../../src/raft/interfaces/tables.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import { IndexSteps } from "../../../src/store/member/releases/index-steps.ts";
 import { OwnRelease } from "../../../src/store/member/releases/own-release.ts";
 import { Rollout } from "../../../src/store/member/releases/rollout.ts";

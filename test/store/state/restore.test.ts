@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { randomCommand } from "../../../sim/simulator/store/clients/random-command.ts";
 import { Rng } from "../../../sim/simulator/util/random.ts";
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { encodeCommand, type StoreCommand } from "../../../src/store/protocol/commands.ts";

@@ -19,7 +19,7 @@ import type { StoreCommand, StoreResult } from "../../../src/store/protocol/comm
 import type { JobCommand } from "../../../src/store/protocol/jobs.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../../src/store/protocol/locks.ts";
 import { LOST, OK } from "../../../src/store/protocol/results.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 import { Releases } from "../../../src/store/state/releases.ts";
 
 export type AcquireOptions = Partial<Pick<AcquireCommand, "mode" | "permits" | "wait">>;

@@ -1,7 +1,7 @@
 /** Tables in memory that count how often a record is read or written. */
 
 import type { StateTable, Tables } from "../../../src/raft/interfaces/tables.ts";
-import { memoryTables } from "../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../src/tables/memory.ts";
 
 interface CountingTables {
   readonly tables: Tables;

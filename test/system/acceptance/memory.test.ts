@@ -22,7 +22,7 @@ import type { TransactionOperation } from "../../../src/store/protocol/transacti
 import { encodeMemberRequest } from "../../../src/raft/protocol/requests.ts";
 import { fileStorage, RaftNode, TcpTransport } from "../../../src/raft/index.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
-import { LevelTableStore } from "../../../src/raft/tables/level.ts";
+import { LevelTableStore } from "../../../src/tables/leveldb/level.ts";
 import { fullWindows, largePut, transaction } from "../process/attacks.ts";
 import { call, manyParts, manyQueries, target } from "../process/greedy-calls.ts";
 import { Clients, forEach, long, MIB, plain, SmallMember, times } from "../process/small-heap.ts";

@@ -1,7 +1,7 @@
 /** Runs `quorate`, but kills the process while it is "staging" or "moving" changes, as `HALT_WHILE` says. A timer can miss both moments. */
 
 import { writeSync } from "node:fs";
-import { Database } from "../../../dist/src/raft/tables/database.js";
+import { Database } from "../../../dist/src/tables/database.js";
 import { BOUNDS } from "../../../dist/src/raft/util/bounds.js";
 
 // Each large command now needs the stage. With the usual limit, that depends on when the flushes begin.

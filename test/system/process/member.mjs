@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { kvStore } from "../../../dist/src/store/member/kv-store.js";
 import { RaftNode } from "../../../dist/src/raft/node/node.js";
 import { fileStorage } from "../../../dist/src/raft/storage/file-storage.js";
-import { levelTables } from "../../../dist/src/raft/tables/level.js";
+import { levelTables } from "../../../dist/src/tables/leveldb/level.js";
 import { TcpTransport } from "../../../dist/src/raft/transport/tcp.js";
 
 const { folder, ...options } = JSON.parse(process.argv[2]);

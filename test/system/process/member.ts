@@ -11,7 +11,7 @@ import { RaftNode } from "../../../src/raft/node/node.ts";
 import type { MemberOptions } from "../../../src/raft/node/options.ts";
 import type { NodeStatus } from "../../../src/raft/node/status.ts";
 import { fileStorage } from "../../../src/raft/storage/file-storage.ts";
-import { levelTables } from "../../../src/raft/tables/level.ts";
+import { levelTables } from "../../../src/tables/leveldb/level.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 

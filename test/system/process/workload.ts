@@ -4,7 +4,7 @@
  */
 
 import { setTimeout as delay } from "node:timers/promises";
-import type { LogIndex } from "../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../src/core/types.ts";
 import { isRaftError, RaftError } from "../../../src/raft/errors.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";

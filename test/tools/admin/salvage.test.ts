@@ -4,8 +4,8 @@
 import { cpSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { assert, expect, test } from "vitest";
-import { LevelTableStore } from "../../../src/raft/tables/level.ts";
-import { contentOf, seal, type TableChange } from "../../../src/raft/tables/records.ts";
+import { LevelTableStore } from "../../../src/tables/leveldb/level.ts";
+import { contentOf, seal, type TableChange } from "../../../src/tables/records.ts";
 import { covers, salvage } from "../../../src/tools/admin/salvage.ts";
 import { temporaryFolder } from "../cli/support.ts";
 

@@ -8,7 +8,7 @@ import { afterEach, describe, expect, test, vi } from "vitest";
 import { connect } from "../../../src/index.ts";
 import { replicate } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
-import { serviceSettingsOf } from "../../../src/raft/replicate/options.ts";
+import { serviceSettingsOf } from "../../../src/replicate/member/options.ts";
 import { Security } from "../../../src/raft/transport/authentication.ts";
 import { createSecret, createToken, secretsIn } from "../../../src/raft/transport/tokens.ts";
 import { clientSettings, connecting } from "../../../src/tools/cli/arguments.ts";

@@ -3,7 +3,7 @@
  * has its process to itself for a minute, unless it postpones itself. The checks look at the claims after each entry, and count the losses themselves.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { NaiveJob } from "../model/naive-jobs.ts";
 import { QUEUE } from "../features/jobs/queue.ts";
 import { TRIPS } from "../features/workflows/trips.ts";

@@ -1,7 +1,7 @@
 /** All checks that depend on the key-value store. */
 
 import type { ApplicationChecks, AppliedBatch } from "../../safety/application-checks.ts";
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { Changes } from "../../../../src/store/protocol/changes.ts";
 import { limitsOf } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";

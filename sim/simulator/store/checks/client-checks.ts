@@ -4,7 +4,7 @@
  * which is at least the last one that was committed when the read began.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { Ghost } from "../../safety/ghost.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import type { MachineChecks } from "./machine-checks.ts";

@@ -4,7 +4,7 @@
  * index.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { AppliedCommand } from "../../../../src/raft/interfaces/state-machine.ts";
 import type { Ghost, NodeView } from "../../safety/ghost.ts";
 import { deepEqual } from "../../util/deep-equal.ts";

@@ -4,7 +4,7 @@
  * `nothing-left-over`: at rest, nothing is left that has expired, such as the lock of a dead client.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { Ghost } from "../../safety/ghost.ts";
 import { MAX_LEASE_DRIFT_PPM } from "../../schedule/leases.ts";
 import { MILLION } from "../../util/random.ts";

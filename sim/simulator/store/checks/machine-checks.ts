@@ -3,7 +3,7 @@
  * state at its index, including the client sessions.
  */
 
-import type { Entry, LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Entry, LogIndex } from "../../../../src/core/types.ts";
 import type { AppliedCommand } from "../../../../src/raft/interfaces/state-machine.ts";
 import type { GoldenCommand } from "../../history/golden-log.ts";
 import type { Limits } from "../../schedule/schedule.ts";

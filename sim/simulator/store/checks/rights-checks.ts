@@ -3,7 +3,7 @@
  * relies neither on the name that the leader has put into the log nor on the fields of commands.
  */
 
-import type { Entry, LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Entry, LogIndex } from "../../../../src/core/types.ts";
 import type { Caller } from "../../../../src/raft/interfaces/transport.ts";
 import type { StoreModel } from "../model/store-model.ts";
 import { headOf } from "../model/naive-journals.ts";

@@ -1,6 +1,6 @@
 /** Converts the operations of a run and the executed commands to the format of the history checkers. */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { GoldenCommand } from "../../history/golden-log.ts";

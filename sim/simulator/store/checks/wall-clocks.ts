@@ -3,7 +3,7 @@
  * `no-expired-reads`: with correct clocks, no linearizable read returns a key after its lifetime. `wrong-clock-tolerated`: one wrong clock changes no schedule and ends no key.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import { correctMs, type SteadyClocks } from "../../engine/wall-clock.ts";
 import type { ActionType } from "../../schedule/action.ts";

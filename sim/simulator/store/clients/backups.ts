@@ -4,7 +4,7 @@
  */
 
 import { MemberConnection } from "../../../../src/raft/client/member-connection.ts";
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
 import { readBackup } from "../../cluster/recovery.ts";
 import { Oscillator, SimClock } from "../../engine/clock.ts";

@@ -2,7 +2,7 @@
 
 import type { Calls } from "../../../../src/raft/client/calls.ts";
 import type { CallOptions } from "../../../../src/raft/client/options.ts";
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { Applied } from "../../../../src/raft/interfaces/results.ts";
 import type { Rules } from "../../../../src/raft/util/check-options.ts";
 import { Scope } from "../../../../src/raft/util/scope.ts";

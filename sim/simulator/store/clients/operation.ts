@@ -1,6 +1,6 @@
 /** Calls of the store's clients and their results. */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { StoreCommand, StoreResult } from "../../../../src/store/protocol/commands.ts";
 import type { ClientOperation } from "../../engine/trace.ts";
 import type { OperationType } from "../../schedule/schedule.ts";

@@ -1,6 +1,6 @@
 /** The parts that the programs of clients share. */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";

@@ -3,7 +3,7 @@
  * so that their commands affect each other.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { JobEnd, WorkerId } from "../../../../src/store/protocol/jobs.ts";
 import { PRIORITIES, type JobOperation } from "../../../../src/store/protocol/job-operations.ts";

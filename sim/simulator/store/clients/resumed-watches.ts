@@ -3,7 +3,7 @@
  * has exactly those of the model.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { RaftNode } from "../../../../src/raft/node/node.ts";
 import { changesFrom, type ChangesAnswer } from "../../../../src/store/protocol/changes.ts";
 import type { StartedMember, WorkloadWorld } from "../../cluster/application.ts";

@@ -4,7 +4,7 @@
  */
 
 import { Calls } from "../../../../src/raft/client/calls.ts";
-import type { Confirmation } from "../../../../src/raft/core/types.ts";
+import type { Confirmation } from "../../../../src/core/types.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
 import { survivable } from "../../../../src/store/client/jobs/unhandled-rejections.ts";
 import { partsOf, type Client } from "../../../../src/store/client/client.ts";

@@ -4,7 +4,7 @@
  */
 
 import { detached } from "../../../../src/raft/codec/msgpack.ts";
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { GetResult } from "../../../../src/store/client/calls.ts";

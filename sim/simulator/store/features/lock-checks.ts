@@ -4,7 +4,7 @@
  * everything owns nothing.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import { inModel, type Scene, type StepCheck } from "../clients/process.ts";
 
 export interface Holding {

@@ -1,6 +1,6 @@
 /** Programs that compete for locks, for the permits of a semaphore, and in an election. */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import { LockHandle, type HeldLock, type Lock } from "../../../../src/store/client/locks.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";

@@ -3,7 +3,7 @@
  * registry unless its lease expires.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { Changes } from "../../../../src/store/protocol/changes.ts";
 import type { PlainValue, StoredValue } from "../../../../src/store/protocol/values.ts";
 import { deepEqual } from "../../util/deep-equal.ts";

@@ -1,7 +1,7 @@
 /** Programs that follow keys: with a watch, with a cache, and as instances of a service that know each other. */
 
 import { isRaftError } from "../../../../src/raft/errors.ts";
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { PlainValue } from "../../../../src/store/protocol/values.ts";
 import type { Service } from "../../../../src/store/client/service-registry.ts";
 import type { WatchEvent } from "../../../../src/store/client/watch.ts";

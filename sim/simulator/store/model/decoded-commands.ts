@@ -1,6 +1,6 @@
 /** The decoded commands of the golden log. Each is decoded once for all checks. */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import {
   decodeCommand,
   FORMAT_VERSION,

@@ -3,7 +3,7 @@
  * decoding of commands.
  */
 
-import type { Entry, LogIndex } from "../../../../src/raft/core/types.ts";
+import type { Entry, LogIndex } from "../../../../src/core/types.ts";
 import { roughSizeOf } from "../../../../src/raft/codec/msgpack.ts";
 import type { NumberedCommand } from "../../../../src/raft/codec/sessions.ts";
 import { USUAL_LIMITS } from "../../schedule/limits.ts";

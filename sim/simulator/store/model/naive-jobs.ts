@@ -4,7 +4,7 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import {
   DEFAULT_SETTINGS,

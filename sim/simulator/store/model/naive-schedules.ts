@@ -1,6 +1,6 @@
 /** A simple model of schedules. It carries out the leader's decisions, and remembers which jobs they have added. */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type {
   ScheduleSettings,
   ScheduleStep,

@@ -2,7 +2,7 @@
 
 import { arrayFrom, decode, encode } from "../../../../src/raft/codec/msgpack.ts";
 import { compareText } from "../../../../src/raft/codec/text.ts";
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import type { StateTable } from "../../../../src/raft/interfaces/tables.ts";
 import { Format } from "../../../../src/store/state/format.ts";
 import type { Index } from "../../../../src/store/state/indexes.ts";
@@ -15,7 +15,7 @@ import { plainCodec, versionedValueCodec } from "../../../../src/store/state/rec
 import { UndoableTables } from "../../../../src/store/state/undoable-tables.ts";
 import type { StoreResult } from "../../../../src/store/protocol/commands.ts";
 import { savedSessionsIn, SessionTable } from "../../../../src/raft/server/session-storage.ts";
-import { memoryTables } from "../../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../../src/tables/memory.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import { jobRecordsOf } from "./job-records.ts";
 import type { Model } from "./model.ts";

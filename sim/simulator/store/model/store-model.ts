@@ -3,7 +3,7 @@
  * beginning. It shares no code with the store.
  */
 
-import type { LogIndex } from "../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../src/core/types.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { StoreCommand, StoreResult, Sender } from "../../../../src/store/protocol/commands.ts";
 import type {

@@ -8,11 +8,11 @@
  * All constants for times are in election timeouts, which are half a second by default.
  */
 
-import { MAX_LISTED_MEMBERS, nameOf } from "../../core/bootstrap.ts";
-import { isStalled } from "../../core/health.ts";
-import { configurationAt, configurationsSince, has, membersOf } from "../../core/membership.ts";
-import { clusterUidOf, configurationOf, type RaftState } from "../../core/state.ts";
-import type { Member } from "../../core/types.ts";
+import { MAX_LISTED_MEMBERS, nameOf } from "../../../core/bootstrap.ts";
+import { isStalled } from "../../../core/health.ts";
+import { configurationAt, configurationsSince, has, membersOf } from "../../../core/membership.ts";
+import { clusterUidOf, configurationOf, type RaftState } from "../../../core/state.ts";
+import type { Member } from "../../../core/types.ts";
 import { codeOf, messageOf, RaftError, rejection } from "../../errors.ts";
 import type { FirstState } from "../../interfaces/state-machine.ts";
 import type {

@@ -8,9 +8,9 @@
  * All constants for times are in election timeouts.
  */
 
-import { configurationsSince, isVoter, lastConfiguration } from "../../core/membership.ts";
-import type { RaftState } from "../../core/state.ts";
-import type { NodeId } from "../../core/types.ts";
+import { configurationsSince, isVoter, lastConfiguration } from "../../../core/membership.ts";
+import type { RaftState } from "../../../core/state.ts";
+import type { NodeId } from "../../../core/types.ts";
 import type { LeavingAdvice } from "../../interfaces/transport.ts";
 import { ABSENT_AFTER, DEAD_AFTER } from "./voter-plan.ts";
 import type { PartSettings } from "../part.ts";

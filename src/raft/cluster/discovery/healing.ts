@@ -1,7 +1,7 @@
 /** The leader's part of the option `discover`: collects what the leader knows about all instances, and carries out its plan (`voter-plan.ts`). */
 
-import { obstacleOf } from "../../core/change.ts";
-import { isStalled } from "../../core/health.ts";
+import { obstacleOf } from "../../../core/change.ts";
+import { isStalled } from "../../../core/health.ts";
 import {
   configurationAt,
   has,
@@ -11,10 +11,10 @@ import {
   lastConfiguration,
   membersOf,
   nextConfiguration,
-} from "../../core/membership.ts";
-import { majority } from "../../core/quorum.ts";
-import { configurationOf, type Leadership } from "../../core/state.ts";
-import type { LogIndex, Member, NodeId } from "../../core/types.ts";
+} from "../../../core/membership.ts";
+import { majority } from "../../../core/quorum.ts";
+import { configurationOf, type Leadership } from "../../../core/state.ts";
+import type { LogIndex, Member, NodeId } from "../../../core/types.ts";
 import type { VoteAdvice } from "../../interfaces/extension.ts";
 import type { LeavingAdvice, Presence } from "../../interfaces/transport.ts";
 import type { Space } from "../disk-space.ts";

@@ -11,9 +11,9 @@
  * All times are in election timeouts, which are half a second by default.
  */
 
-import { MAX_LISTED_MEMBERS, nameOf } from "../../core/bootstrap.ts";
-import { majority } from "../../core/quorum.ts";
-import type { Member, MembershipChange, NodeId } from "../../core/types.ts";
+import { MAX_LISTED_MEMBERS, nameOf } from "../../../core/bootstrap.ts";
+import { majority } from "../../../core/quorum.ts";
+import type { Member, MembershipChange, NodeId } from "../../../core/types.ts";
 import type { LeavingAdvice } from "../../interfaces/transport.ts";
 
 /** An instance that has been unreachable for this long gets no new task, and a change that gives it a vote is cancelled. */

@@ -5,10 +5,10 @@
  * to capture its state. If a member gets the request too late, the leader begins again.
  */
 
-import { membersOf } from "../../core/membership.ts";
-import { hasQuorum } from "../../core/quorum.ts";
-import { configurationOf } from "../../core/state.ts";
-import type { NodeId } from "../../core/types.ts";
+import { membersOf } from "../../../core/membership.ts";
+import { hasQuorum } from "../../../core/quorum.ts";
+import { configurationOf } from "../../../core/state.ts";
+import type { NodeId } from "../../../core/types.ts";
 import { rejection, type RaftError } from "../../errors.ts";
 import type {
   ChecksumReport,

@@ -15,7 +15,7 @@ import type {
   Difference,
   StateRecord,
 } from "../../interfaces/verification.ts";
-import type { LogIndex } from "../../core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import { messageOf } from "../../errors.ts";
 import type { Clock } from "../../interfaces/clock.ts";
 import type { ChecksumReport, ChecksumRequest } from "../../interfaces/transport.ts";

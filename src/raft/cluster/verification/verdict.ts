@@ -1,9 +1,9 @@
 /** Decides from the checksums of a check which members differ, and puts the result into words. */
 
-import { nameOf } from "../../core/bootstrap.ts";
-import { membersOf } from "../../core/membership.ts";
-import { hasQuorum } from "../../core/quorum.ts";
-import type { Configuration, NodeId } from "../../core/types.ts";
+import { nameOf } from "../../../core/bootstrap.ts";
+import { membersOf } from "../../../core/membership.ts";
+import { hasQuorum } from "../../../core/quorum.ts";
+import type { Configuration, NodeId } from "../../../core/types.ts";
 import type { Checksum, MemberVerdict, Verification } from "../../interfaces/verification.ts";
 import { differencesOf, totalOf } from "./checksum.ts";
 

@@ -8,7 +8,7 @@
 import { decode, encode } from "../../codec/msgpack.ts";
 import { pack, unpackChecked, namedFields } from "../../codec/rules.ts";
 import { QUARANTINE_MISMATCHES, verificationRule } from "../../codec/verification.ts";
-import type { LogIndex, NodeId } from "../../core/types.ts";
+import type { LogIndex, NodeId } from "../../../core/types.ts";
 import type { RaftError } from "../../errors.ts";
 import type { MetadataChange } from "../../interfaces/state-machine.ts";
 import type {
@@ -21,7 +21,7 @@ import { verificationChannel } from "../../util/diagnostics-channels.ts";
 import { trueOrFalse } from "../../util/check-options.ts";
 import { Checks, SILENT_TIMEOUTS } from "./checks.ts";
 import { MISSED, Reading } from "./checksum.ts";
-import { currentVerification } from "../../migrations/names.ts";
+import { currentVerification } from "../../../migrations/names.ts";
 import { describeVerification, isDamaged, verdictFor } from "./verdict.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
 

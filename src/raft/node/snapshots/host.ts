@@ -1,7 +1,7 @@
 /** The node, as its snapshots see it. */
 
-import type { Message } from "../../core/message.ts";
-import type { LogIndex, NodeId } from "../../core/types.ts";
+import type { Message } from "../../../core/message.ts";
+import type { LogIndex, NodeId } from "../../../core/types.ts";
 import type { Host } from "../../cluster/part.ts";
 import type { Parts } from "../../cluster/parts.ts";
 

@@ -1,14 +1,14 @@
 /** Receives the state of another member: the snapshot of a leader, or a state that this member has asked for. See `outgoing.ts`. */
 
-import type { InstallSnapshot } from "../../core/message.ts";
-import { isTermDurable } from "../../core/durability.ts";
-import { membersOf } from "../../core/membership.ts";
-import { configurationOf, type RaftState } from "../../core/state.ts";
-import type { LogIndex, NodeId, SnapshotMeta, Term } from "../../core/types.ts";
+import type { InstallSnapshot } from "../../../core/message.ts";
+import { isTermDurable } from "../../../core/durability.ts";
+import { membersOf } from "../../../core/membership.ts";
+import { configurationOf, type RaftState } from "../../../core/state.ts";
+import type { LogIndex, NodeId, SnapshotMeta, Term } from "../../../core/types.ts";
 import type { RepairRequest, SnapshotChunk, StateRequest } from "../../interfaces/transport.ts";
 import { sizeOf } from "../../util/check-options.ts";
 import type { FileRefusal, IncomingFiles } from "../../interfaces/state-files.ts";
-import { nameOf } from "../../core/bootstrap.ts";
+import { nameOf } from "../../../core/bootstrap.ts";
 import { RaftError } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import type { Settings } from "../options.ts";

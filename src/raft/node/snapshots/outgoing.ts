@@ -10,11 +10,11 @@
  * they are durable and intact.
  */
 
-import type { SendSnapshot } from "../../core/ready.ts";
-import { isTermDurable } from "../../core/durability.ts";
-import { termAt } from "../../core/log.ts";
-import { configurationAt } from "../../core/membership.ts";
-import type { Entry, LogIndex, NodeId, SnapshotMeta, Term } from "../../core/types.ts";
+import type { SendSnapshot } from "../../../core/ready.ts";
+import { isTermDurable } from "../../../core/durability.ts";
+import { termAt } from "../../../core/log.ts";
+import { configurationAt } from "../../../core/membership.ts";
+import type { Entry, LogIndex, NodeId, SnapshotMeta, Term } from "../../../core/types.ts";
 import type {
   RepairRequest,
   SnapshotChunk,
@@ -23,7 +23,7 @@ import type {
 } from "../../interfaces/transport.ts";
 import { format } from "../../util/check-options.ts";
 import type { StateFiles } from "../../interfaces/state-files.ts";
-import { nameOf } from "../../core/bootstrap.ts";
+import { nameOf } from "../../../core/bootstrap.ts";
 import { messageOf } from "../../errors.ts";
 import type { Timer } from "../../interfaces/clock.ts";
 import { atLimit } from "../../util/bounds.ts";

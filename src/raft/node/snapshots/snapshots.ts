@@ -3,7 +3,7 @@
  * its stages in the storage. The core decides which snapshot is current. A member that has lost its state requests a snapshot without the core.
  */
 
-import type { Entry, LogIndex, SnapshotMeta } from "../../core/types.ts";
+import type { Entry, LogIndex, SnapshotMeta } from "../../../core/types.ts";
 import type { RepairRequest, SnapshotMessage, StateRequest } from "../../interfaces/transport.ts";
 import { snapshotChannel } from "../../util/diagnostics-channels.ts";
 import type { Settings } from "../options.ts";
@@ -13,7 +13,7 @@ import { Outgoing } from "./outgoing.ts";
 import { StoredSnapshots } from "./stored.ts";
 import { SnapshotTaker } from "./taker.ts";
 import type { Handlers, Part } from "../../cluster/part.ts";
-import type { InstallSnapshot } from "../../core/message.ts";
+import type { InstallSnapshot } from "../../../core/message.ts";
 
 export class Snapshots implements Part {
   readonly moment = "after sending";

@@ -10,7 +10,7 @@
  * A snapshot that the state machine still needs is *pinned*, whatever its stage.
  */
 
-import type { LogIndex } from "../../core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import { RaftError, rejection } from "../../errors.ts";
 import type { Storage } from "../../interfaces/storage.ts";
 import type { Settings } from "../options.ts";

@@ -4,8 +4,8 @@
  * the log. A durable state machine is only asked to flush its state, and the snapshot has no chunks.
  */
 
-import type { Input } from "../../core/ready.ts";
-import type { Entry, LogIndex } from "../../core/types.ts";
+import type { Input } from "../../../core/ready.ts";
+import type { Entry, LogIndex } from "../../../core/types.ts";
 import { isRaftError } from "../../errors.ts";
 import type { DurableState, StateMachine } from "../../interfaces/state-machine.ts";
 import { ENTRY_HEADER_BYTES } from "../../codec/log-entries.ts";

@@ -16,9 +16,9 @@ import { crc32 } from "node:zlib";
 import { readInteger, readUint32, writeInteger, writeUint32 } from "../../codec/bytes.ts";
 import { arrayFrom, decode, encode, naturalFrom, stringFrom } from "../../codec/msgpack.ts";
 import { bodyIn, encodeBlock } from "../../codec/blocks.ts";
-import { currentLogNames } from "../../migrations/names.ts";
+import { currentLogNames } from "../../../migrations/names.ts";
 import { verifyVersion } from "../checks.ts";
-import type { BootstrapRecord } from "../../core/bootstrap.ts";
+import type { BootstrapRecord } from "../../../core/bootstrap.ts";
 import type {
   EntryId,
   HardState,
@@ -26,7 +26,7 @@ import type {
   LogIndex,
   SnapshotMeta,
   TermRun,
-} from "../../core/types.ts";
+} from "../../../core/types.ts";
 
 /** Space in bytes for the header of a segment. It is a whole page, so that no later write touches the header. */
 export const HEADER_BYTES = 4096;

@@ -3,7 +3,7 @@
  * intact and reports the damage.
  */
 
-import type { Entry, LogIndex } from "../../core/types.ts";
+import type { Entry, LogIndex } from "../../../core/types.ts";
 import { messageOf, storageFailure, type RaftError } from "../../errors.ts";
 import type { Change, FoundRecord, SegmentHeader } from "./format.ts";
 import { entriesIn, LogReader, recoverLog } from "./read-segments.ts";

@@ -14,9 +14,9 @@ import type {
   StoredState,
   Term,
   TermRun,
-} from "../../core/types.ts";
-import type { BootstrapRecord } from "../../core/bootstrap.ts";
-import { emptySnapshot } from "../../core/log.ts";
+} from "../../../core/types.ts";
+import type { BootstrapRecord } from "../../../core/bootstrap.ts";
+import { emptySnapshot } from "../../../core/log.ts";
 import type { EntryRange } from "../../interfaces/storage.ts";
 import { decodeEntries, EntryHeads } from "../../codec/log-entries.ts";
 import { assertContract } from "../checks.ts";

@@ -21,7 +21,7 @@ import {
 import type { FoundRecord, SegmentHeader } from "./format.ts";
 import { LogState, type EntryPlace } from "./log-state.ts";
 import { nameOf, segmentNumbers, type Segment, type Segments } from "./segments.ts";
-import type { Entry } from "../../core/types.ts";
+import type { Entry } from "../../../core/types.ts";
 import { decodeEntries, encodedSize, verifyChecksums } from "../../codec/log-entries.ts";
 
 export interface RecoveredLog extends Pick<LogReader, "segments" | "header" | "number"> {

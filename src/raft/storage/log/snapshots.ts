@@ -3,7 +3,7 @@
  * the current one, and all other snapshot files are removed at startup.
  */
 
-import type { SnapshotMeta } from "../../core/types.ts";
+import type { SnapshotMeta } from "../../../core/types.ts";
 import { codeOf, rejection } from "../../errors.ts";
 import { MAX_CHUNK_BYTES } from "../../interfaces/storage.ts";
 import { assertContract, verify } from "../checks.ts";

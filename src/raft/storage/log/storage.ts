@@ -1,7 +1,7 @@
 /** A storage that keeps the log, the vote and snapshots in files of its own. `docs/reference/data-folder.md` shows these files. */
 
-import type { BootstrapRecord } from "../../core/bootstrap.ts";
-import type { Entry, Write } from "../../core/types.ts";
+import type { BootstrapRecord } from "../../../core/bootstrap.ts";
+import type { Entry, Write } from "../../../core/types.ts";
 import { isRaftError, RaftError, storageFailure } from "../../errors.ts";
 import {
   MAX_CHUNK_BYTES,

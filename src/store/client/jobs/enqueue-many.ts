@@ -8,7 +8,7 @@ import {
   throwIfInvalid,
 } from "../../../raft/util/check-options.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import { isRaftError, rejection } from "../../../raft/errors.ts";
 import { encodeCommand } from "../../protocol/commands.ts";
 import { invalidData } from "../../../raft/util/schemas.ts";

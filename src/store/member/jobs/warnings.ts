@@ -3,7 +3,7 @@
  * replicated, and only the leader logs them.
  */
 
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { format } from "../../../raft/util/check-options.ts";
 import { backlogOf, capacityOf } from "../../state/jobs/records.ts";

@@ -1,5 +1,5 @@
 /**
- * Runs queries in the caller's thread, which reads the database of the member in its process (`raft/tables/mirror.ts`). A row is then parsed
+ * Runs queries in the caller's thread, which reads the database of the member in its process (`tables/mirror.ts`). A row is then parsed
  * once, and passes no message.
  *
  * Before a query runs, the member confirms a read with the leader, and sends the changes that are not in its database yet. Queries that
@@ -14,8 +14,8 @@ import { DeadlineTimer } from "../../../raft/util/scope.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { Wait } from "../../../raft/interfaces/waiting.ts";
-import { Mirror } from "../../../raft/tables/mirror.ts";
-import type { StoreReader } from "../../../raft/tables/records.ts";
+import { Mirror } from "../../../tables/mirror.ts";
+import type { StoreReader } from "../../../tables/records.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import { callName, mayAnswer } from "../../protocol/releases.ts";
 import type { VersionedValue } from "../../protocol/results.ts";

@@ -16,7 +16,7 @@
  * The runs of one turn can share an entry; see `shared-entries.ts`.
  */
 
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import { isError, isStackOverflow, rejection, type RaftError } from "../../../raft/errors.ts";
 import type { CompletionHandler } from "../../../raft/interfaces/results.ts";
 import { payloadIn, withPayload, type SessionResult } from "../../../raft/codec/sessions.ts";

@@ -1,6 +1,6 @@
 /** One run of a command. It changes nothing: it records what the command reads, and what it would write. */
 
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import { rejection } from "../../../raft/errors.ts";
 import { roughSizeOf } from "../../../raft/codec/msgpack.ts";
 import { anything, checkOptions } from "../../../raft/util/check-options.ts";

@@ -6,7 +6,7 @@
  */
 
 import { decode, encode } from "../../../raft/codec/msgpack.ts";
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import type { StoreBounds } from "../../protocol/bounds.ts";
 import type { EncodedChange, KeyChange, Selection } from "../../protocol/changes.ts";
 import { RecentChanges, type Found } from "./recent-changes.ts";

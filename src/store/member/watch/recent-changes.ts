@@ -6,7 +6,7 @@
  */
 
 import { decode, encode } from "../../../raft/codec/msgpack.ts";
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import { PROTOCOL_VERSION } from "../../../raft/protocol/responses.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../../protocol/bounds.ts";
 import {

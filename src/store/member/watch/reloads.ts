@@ -6,7 +6,7 @@
  * where the values came from. So the leader puts a tick into the log, and no member continues a watch from before that tick.
  */
 
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 
 const RELOAD = { type: "tick", reloadsWatches: true } as const;

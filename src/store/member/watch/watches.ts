@@ -4,7 +4,7 @@
  * This state is not replicated, and no command result depends on it.
  */
 
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { TableMemory } from "../../../raft/interfaces/tables.ts";
 import { repeated, type Wait } from "../../../raft/interfaces/waiting.ts";

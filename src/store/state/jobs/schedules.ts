@@ -5,7 +5,7 @@
  * meantime.
  */
 
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import type { StateTable } from "../../../raft/interfaces/tables.ts";
 import type { ResultOf } from "../../protocol/commands.ts";
 import type { QueryForJobs } from "../../protocol/jobs.ts";

@@ -1,6 +1,6 @@
 /** The workers of all queues, and the jobs that they run. */
 
-import type { LogIndex } from "../../../raft/core/types.ts";
+import type { LogIndex } from "../../../core/types.ts";
 import type { StoreCommand, ResultOf } from "../../protocol/commands.ts";
 import type { WorkerId } from "../../protocol/jobs.ts";
 import { LOST, OK, OVERLOADED, REFUSED } from "../../protocol/results.ts";

@@ -20,7 +20,7 @@ import {
 import { saveFolders, saveState, STANDARD, withBackup, type Saved } from "../backups.ts";
 import { UsageError } from "../failures.ts";
 import { counted, print, printError } from "../terminal.ts";
-import { recordBackup } from "../../../raft/replicate/backups.ts";
+import { recordBackup } from "../../../replicate/member/backups.ts";
 import { rm } from "../../../raft/util/folders.ts";
 
 /** Matches the names of the files that `--keep` writes. Sorting them by name also sorts them by time. */

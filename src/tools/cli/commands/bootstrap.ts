@@ -17,8 +17,8 @@ import {
   syncFolder,
 } from "../../../raft/util/folders.ts";
 import { pause } from "../../../raft/util/scope.ts";
-import { GUARD, hasData, STATE } from "../../../raft/replicate/data-folder.ts";
-import { ALONE } from "../../../raft/replicate/member-info.ts";
+import { GUARD, hasData, STATE } from "../../../replicate/member/data-folder.ts";
+import { ALONE } from "../../../replicate/member/member-info.ts";
 import { checkBackup, bootstrapCluster, readBackup, withJobs } from "../../admin/index.ts";
 import type { FirstMember } from "../../admin/index.ts";
 import {

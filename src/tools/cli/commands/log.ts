@@ -5,7 +5,7 @@ import { readLog, verifyLog } from "../../admin/index.ts";
 import type { Damage, DescribedEntry, LogContent, LogVerdict } from "../../admin/index.ts";
 import type { RaftError } from "../../../raft/errors.ts";
 import { integerOption } from "../arguments.ts";
-import { hasData } from "../../../raft/replicate/data-folder.ts";
+import { hasData } from "../../../replicate/member/data-folder.ts";
 import { describeFailure, Exit, UsageError } from "../failures.ts";
 import { counted, print, printError, table, tableWithHeadings } from "../terminal.ts";
 

@@ -5,7 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import type { Command } from "commander";
 import { connect, type Client, type ReleaseInfo } from "../../../index.ts";
-import { checkUpgrade } from "../../../raft/replicate/upgrade-check.ts";
+import { checkUpgrade } from "../../../replicate/member/upgrade-check.ts";
 import { visible } from "../../../raft/util/logging.ts";
 import { loadModules } from "../../../store/embed/member.ts";
 import { gistOf } from "../../../store/util/findings.ts";

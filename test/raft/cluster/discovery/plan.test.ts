@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { MembershipChange } from "../../../../src/raft/core/types.ts";
+import type { MembershipChange } from "../../../../src/core/types.ts";
 import {
   ABSENT_AFTER,
   adviceFor,

@@ -3,11 +3,11 @@
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { describe, expect, onTestFinished, test } from "vitest";
-import { withBareState } from "../../../../src/raft/definition/draft/views.ts";
+import { withBareState } from "../../../../src/replicate/draft/views.ts";
 import { RaftClient, withClients } from "../../../../src/raft/client/index.ts";
 import { checkOf } from "../../../../src/tools/dashboard/members.ts";
-import { jsonCommand } from "../../../../src/raft/definition/commands.ts";
-import { jsonState } from "../../../../src/raft/definition/json-state.ts";
+import { jsonCommand } from "../../../../src/replicate/definition/commands.ts";
+import { jsonState } from "../../../../src/replicate/definition/json-state.ts";
 import type { ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { Metrics } from "../../../../src/raft/util/metrics.ts";
 import { Cluster } from "../../../support/cluster.ts";

@@ -1,5 +1,5 @@
 /**
- * Sequences of events with new disks under old names that broke other implementations of Raft. The end of `../../core/RULES.md`
+ * Sequences of events with new disks under old names that broke other implementations of Raft. The end of `../../../core/RULES.md`
  * lists them all, also those that other files test.
  */
 

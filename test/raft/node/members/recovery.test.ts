@@ -1,8 +1,8 @@
 /** Creates new clusters from storages that are left, and refuses to do so if a majority still exists. */
 
 import { describe, expect, test } from "vitest";
-import type { Configuration, EntryId, LogIndex, Term } from "../../../../src/raft/core/types.ts";
-import { emptySnapshot } from "../../../../src/raft/core/log.ts";
+import type { Configuration, EntryId, LogIndex, Term } from "../../../../src/core/types.ts";
+import { emptySnapshot } from "../../../../src/core/log.ts";
 import { NodeCall } from "../../../../src/raft/node/call.ts";
 import { bootstrapFrom } from "../../../../src/raft/cluster/first-snapshot.ts";
 import { backupOfStorage, mostRecent, type Survivor } from "../../../../src/raft/node/survivors.ts";

@@ -1,8 +1,8 @@
 /** When a member stops because its cluster has removed it. */
 
 import { expect, test } from "vitest";
-import type { RaftState } from "../../../../src/raft/core/state.ts";
-import type { LogIndex, LoggedConfiguration } from "../../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../../src/core/state.ts";
+import type { LogIndex, LoggedConfiguration } from "../../../../src/core/types.ts";
 import { Removal } from "../../../../src/raft/node/member-changes.ts";
 import type { Settings } from "../../../../src/raft/node/options.ts";
 import { Cluster } from "../../../support/cluster.ts";

@@ -2,7 +2,7 @@
 
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import type { Entry } from "../../../../src/raft/core/types.ts";
+import type { Entry } from "../../../../src/core/types.ts";
 import { LogMarks } from "../../../../src/raft/node/snapshots/taker.ts";
 
 function command(index: number, size: number): Entry {

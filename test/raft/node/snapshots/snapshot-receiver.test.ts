@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { SnapshotReceiver } from "../../../../src/raft/node/snapshots/incoming.ts";
 import { memoryStorage } from "../../../../src/raft/storage/memory.ts";
 import type { PeerMessage, SnapshotChunk } from "../../../../src/raft/interfaces/transport.ts";
-import { snapshotAt } from "../../core/support/say.ts";
+import { snapshotAt } from "../../../core/support/say.ts";
 import { BOUNDS } from "../../../../src/raft/util/bounds.ts";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";

@@ -3,10 +3,10 @@
 import type { StateMachine } from "../../../../src/raft/interfaces/state-machine.ts";
 import type { Tables } from "../../../../src/raft/interfaces/tables.ts";
 import type { Verification } from "../../../../src/raft/interfaces/verification.ts";
-import { durableTables } from "../../../../src/raft/tables/durable.ts";
-import { memoryTables } from "../../../../src/raft/tables/memory.ts";
+import { durableTables } from "../../../../src/tables/durable.ts";
+import { memoryTables } from "../../../../src/tables/memory.ts";
 import { Cluster, type ClusterOptions, type JournalOptions } from "../../../support/cluster.ts";
-import { numberCodec, TestDisk } from "../../tables/support.ts";
+import { numberCodec, TestDisk } from "../../../tables/support.ts";
 
 interface LedgerOptions extends Omit<ClusterOptions, "node"> {
   readonly inMemory?: boolean;

@@ -1,6 +1,6 @@
 /** Helpers for the outcomes of calls and for the messages between nodes. */
 
-import { nameOf } from "../../../../src/raft/core/bootstrap.ts";
+import { nameOf } from "../../../../src/core/bootstrap.ts";
 import { isRaftError, type RaftError } from "../../../../src/raft/errors.ts";
 import type { PeerMessage } from "../../../../src/raft/interfaces/transport.ts";
 import type { DeliveryPolicy } from "../../../../src/raft/transport/memory.ts";

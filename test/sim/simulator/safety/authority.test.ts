@@ -1,8 +1,8 @@
 /** Tests of property `timely-step-down` for leaders. */
 
 import { beforeEach, expect, test } from "vitest";
-import type { RaftState } from "../../../../src/raft/core/state.ts";
-import type { Role, Term } from "../../../../src/raft/core/types.ts";
+import type { RaftState } from "../../../../src/core/state.ts";
+import type { Role, Term } from "../../../../src/core/types.ts";
 import { DurableState } from "../../../../sim/simulator/disk/durable-state.ts";
 import { AuthorityChecks } from "../../../../sim/simulator/safety/authority.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";

@@ -1,9 +1,9 @@
 /** Tests of property `available-during-change` for leaders that append a joint configuration. */
 
 import { beforeEach, expect, test } from "vitest";
-import type { HeartbeatResponse } from "../../../../src/raft/core/message.ts";
-import type { RaftState } from "../../../../src/raft/core/state.ts";
-import type { Member } from "../../../../src/raft/core/types.ts";
+import type { HeartbeatResponse } from "../../../../src/core/message.ts";
+import type { RaftState } from "../../../../src/core/state.ts";
+import type { Member } from "../../../../src/core/types.ts";
 import { DurableState } from "../../../../sim/simulator/disk/durable-state.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { JointStepChecks } from "../../../../sim/simulator/safety/joint-step.ts";

@@ -7,14 +7,14 @@ import type {
   AppendEntriesResponse,
   AppendEntriesSuccess,
   PreVote,
-} from "../../../../src/raft/core/message.ts";
-import type { BootstrapState } from "../../../../src/raft/core/bootstrap.ts";
-import { append as appendTo } from "../../../../src/raft/core/log.ts";
-import { defaultRaftOptions } from "../../../../src/raft/core/options.ts";
-import { newProgress } from "../../../../src/raft/core/progress.ts";
-import { Raft } from "../../../../src/raft/core/raft.ts";
-import type { RaftState } from "../../../../src/raft/core/state.ts";
-import type { Configuration, ConfigurationEntry, Entry } from "../../../../src/raft/core/types.ts";
+} from "../../../../src/core/message.ts";
+import type { BootstrapState } from "../../../../src/core/bootstrap.ts";
+import { append as appendTo } from "../../../../src/core/log.ts";
+import { defaultRaftOptions } from "../../../../src/core/options.ts";
+import { newProgress } from "../../../../src/core/progress.ts";
+import { Raft } from "../../../../src/core/raft.ts";
+import type { RaftState } from "../../../../src/core/state.ts";
+import type { Configuration, ConfigurationEntry, Entry } from "../../../../src/core/types.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import type { Change } from "../../../../src/raft/storage/log/format.ts";

@@ -2,10 +2,10 @@
 // @module-tag slow
 
 import { expect, test } from "vitest";
-import { durableTables } from "../../../../src/raft/tables/durable.ts";
+import { durableTables } from "../../../../src/tables/durable.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
 import type { WatchEvent } from "../../../../src/store/client/watch.ts";
-import { TestDisk } from "../../../raft/tables/support.ts";
+import { TestDisk } from "../../../tables/support.ts";
 import { World } from "../../support/world.ts";
 
 /** Follows the key `n`, whose value increases by 1 with each write. */

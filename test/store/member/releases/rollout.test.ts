@@ -2,7 +2,7 @@
 
 import { describe, expect, test, vi } from "vitest";
 import { defineModule, table } from "../../../../src/index.ts";
-import { memoryTables } from "../../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../../src/tables/memory.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";

@@ -8,9 +8,9 @@ import { encodeCommand, stamped } from "../../../../src/store/protocol/commands.
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { DEFAULT_SETTINGS, type JobEnd } from "../../../../src/store/protocol/jobs.ts";
 import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
-import { durableTables } from "../../../../src/raft/tables/durable.ts";
+import { durableTables } from "../../../../src/tables/durable.ts";
 import { withoutWait } from "../../../support/waits.ts";
-import { TestDisk } from "../../../raft/tables/support.ts";
+import { TestDisk } from "../../../tables/support.ts";
 import { samplesOf } from "../../support/histories.ts";
 import { quickConformance } from "../../../support/conformance.ts";
 

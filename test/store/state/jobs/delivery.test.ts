@@ -7,8 +7,8 @@ import { BOUNDS } from "../../../../src/raft/util/bounds.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { changesFrom, type ChangesAnswer } from "../../../../src/store/protocol/changes.ts";
 import type { WorkerId } from "../../../../src/store/protocol/jobs.ts";
-import { durableTables } from "../../../../src/raft/tables/durable.ts";
-import { TestDisk } from "../../../raft/tables/support.ts";
+import { durableTables } from "../../../../src/tables/durable.ts";
+import { TestDisk } from "../../../tables/support.ts";
 import { QueueStore, recordOf } from "../../support/queue-store.ts";
 
 const LOST = expect.stringMatching(/^the process \d+@host that ran the job has died/) as string;

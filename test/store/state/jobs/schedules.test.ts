@@ -5,7 +5,7 @@ import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import { MAX_WAITING } from "../../../../src/store/protocol/job-operations.ts";
 import type { SetScheduleCommand } from "../../../../src/store/protocol/schedules.ts";
-import { memoryTables } from "../../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../../src/tables/memory.ts";
 import { countingTables } from "../../support/counting-tables.ts";
 import { QueueStore } from "../../support/queue-store.ts";
 import { TestStore, turnsUntil } from "../../support/test-store.ts";

@@ -4,14 +4,14 @@
 import { expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { roughSizeOf } from "../../../../src/raft/codec/msgpack.ts";
-import { durableTables } from "../../../../src/raft/tables/durable.ts";
+import { durableTables } from "../../../../src/tables/durable.ts";
 import { MAX_KEPT_JOBS } from "../../../../src/store/protocol/jobs.ts";
 import { FinishedJobs } from "../../../../src/store/state/jobs/finished.ts";
 import { Journals } from "../../../../src/store/state/jobs/journals.ts";
 import { JobRecords, newJob, newQueue } from "../../../../src/store/state/jobs/records.ts";
 import type { Job, Worker } from "../../../../src/store/state/jobs/records.ts";
 import { UndoableTables } from "../../../../src/store/state/undoable-tables.ts";
-import { TestDisk } from "../../../raft/tables/support.ts";
+import { TestDisk } from "../../../tables/support.ts";
 
 const LONG = "x".repeat(1000);
 

@@ -6,9 +6,9 @@ import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KeyOperation } from "../../../../src/store/protocol/keys.ts";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
-import { durableTables } from "../../../../src/raft/tables/durable.ts";
-import { memoryTables } from "../../../../src/raft/tables/memory.ts";
-import { TestDisk } from "../../../raft/tables/support.ts";
+import { durableTables } from "../../../../src/tables/durable.ts";
+import { memoryTables } from "../../../../src/tables/memory.ts";
+import { TestDisk } from "../../../tables/support.ts";
 import { TestStore, turnsUntil } from "../../support/test-store.ts";
 
 const put = (key: string, ttlMs?: number): KeyOperation => ({ type: "put", key, value: 1, ttlMs });

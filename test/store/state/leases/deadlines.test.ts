@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import type { Tables } from "../../../../src/raft/interfaces/tables.ts";
 import { Deadlines, type Deadline } from "../../../../src/store/state/deadlines.ts";
 import { keyOnlyCodec } from "../../../../src/store/state/record-codecs.ts";
-import { memoryTables } from "../../../../src/raft/tables/memory.ts";
+import { memoryTables } from "../../../../src/tables/memory.ts";
 
 /** Removes up to two deadlines. */
 async function takeDue(deadlines: Deadlines, time: number): Promise<readonly Deadline[]> {

@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
 import { systemClock } from "../../../../src/raft/interfaces/clock.ts";
 import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
-import { durableTables } from "../../../../src/raft/tables/durable.ts";
+import { durableTables } from "../../../../src/tables/durable.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
-import { TestDisk } from "../../../raft/tables/support.ts";
+import { TestDisk } from "../../../tables/support.ts";
 import { TestStore } from "../../support/test-store.ts";
 import type { RequestId, RequestState } from "../../../../src/store/protocol/locks.ts";
 import { Coordination } from "../../support/coordination.ts";

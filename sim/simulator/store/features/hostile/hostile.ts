@@ -4,7 +4,7 @@
  */
 
 import { encode } from "../../../../../src/raft/codec/msgpack.ts";
-import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../../src/core/types.ts";
 import type { Caller } from "../../../../../src/raft/interfaces/transport.ts";
 import {
   decodeCommand,

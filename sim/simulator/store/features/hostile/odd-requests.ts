@@ -4,7 +4,7 @@
  */
 
 import { pack, variants } from "../../../../../src/raft/codec/rules.ts";
-import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../../src/core/types.ts";
 import {
   attributed,
   callsModule,

@@ -4,7 +4,7 @@
  */
 
 import { unpackNews } from "../../../../../src/store/protocol/packed-claims.ts";
-import type { Entry, LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { Entry, LogIndex } from "../../../../../src/core/types.ts";
 import type { StoreParts } from "../../../../../src/store/member/kv-store.ts";
 import type { MachineAnswer, MachineQuery } from "../../../../../src/store/protocol/queries.ts";
 import type { ApplicationMember } from "../../../cluster/application.ts";

@@ -4,7 +4,7 @@
  * compares the commands in the log with the writes of the handlers, and does not know the rules of queues.
  */
 
-import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../../src/core/types.ts";
 import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { Ghost } from "../../../safety/ghost.ts";

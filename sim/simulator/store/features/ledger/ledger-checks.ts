@@ -8,7 +8,7 @@
  * version that is active at its moment.
  */
 
-import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../../src/core/types.ts";
 import { fromStored } from "../../../../../src/store/protocol/values.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import { deepEqual } from "../../../util/deep-equal.ts";

@@ -11,7 +11,7 @@
  * - `canary-never-migrates`: a canary begins no migration.
  */
 
-import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../../src/core/types.ts";
 import type { Tables } from "../../../../../src/raft/interfaces/tables.ts";
 import type { IndexValue } from "../../../../../src/store/protocol/index-types.ts";
 import type { IndexDefinition, IndexTarget } from "../../../../../src/store/protocol/indexes.ts";

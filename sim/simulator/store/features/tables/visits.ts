@@ -1,6 +1,6 @@
 /** The parts that the calls of a drawn program share. */
 
-import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../../src/core/types.ts";
 import type { RaftError } from "../../../../../src/raft/errors.ts";
 import type { Cache } from "../../../../../src/store/client/cache.ts";
 import { Swarm } from "../../../util/swarm.ts";

@@ -5,7 +5,7 @@
  * faults, nothing stays prepared and no decision is left, and recovery never needs an operator for a change of its own cluster.
  */
 
-import type { LogIndex } from "../../../../../src/raft/core/types.ts";
+import type { LogIndex } from "../../../../../src/core/types.ts";
 import { keyOf } from "../../../../../src/store/two-phase/records.ts";
 import { isObject } from "../../../../../src/raft/util/check-options.ts";
 import type { Ghost } from "../../../safety/ghost.ts";

@@ -1,0 +1,278 @@
+/**
+ * Makes the decisions that depend on all members: when the next version becomes active, and how long they wait for a leader that runs slow
+ * commands. Each member reports to the leader outside of the log, and the leader answers with a notice to all.
+ */
+
+import { nameOf } from "../../core/bootstrap.ts";
+import type { LogIndex, NodeId, Term } from "../../core/types.ts";
+import type { LedCluster } from "../../raft/interfaces/state-machine.ts";
+import type { Announcer, LedMember, LedMembers } from "../../raft/interfaces/extension.ts";
+import type { MachineHost, Supervised } from "../../raft/interfaces/extension.ts";
+import type { DefinitionStatus } from "../../raft/interfaces/members.ts";
+import { format } from "../../raft/util/check-options.ts";
+import { describeThrown, errorLine, MARK } from "./commands.ts";
+import { MAX_VALUE_BYTES, outlineOf, type AnyDefinition, type Outline } from "./definition.ts";
+import { encodeStart } from "./entries.ts";
+import type { Machine } from "./machine.ts";
+import type { CommandRunner } from "./runner.ts";
+
+/** The leader's message to all members. */
+export interface Notice {
+  readonly from?: NodeId;
+  /** The next version, the members that it waits for, and whether one of them needs an operator. */
+  readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
+  /** The longest `graceMs` in the reports. */
+  readonly graceMs?: number | undefined;
+}
+
+/** A member's message to the leader. */
+export interface Report {
+  /** The last notice that it has received. */
+  readonly notice?: Notice;
+  /** The version after the active one, as the code of this member has it. */
+  readonly next?: Outline | undefined;
+  readonly failedUpgrade?: string | undefined;
+  /** Set for a while after this member has run a slow command. */
+  readonly graceMs?: number | undefined;
+}
+
+type Reporter = LedMember & Report;
+
+/** Time in milliseconds after which a notice is sent again, and after which a member counts as unreachable. */
+const REPEAT_MS = 100;
+export const UNREACHABLE_AFTER_MS = 1000;
+
+/** The leader rests this many times as long as `whileLeading` has taken, but at most for `MAX_REST_MS`. */
+const REST = 9;
+const MAX_REST_MS = 10_000;
+
+/**
+ * A slow command blocks the leader before its entry exists. The others elect a new leader, which gets the same command, and would be replaced
+ * in turn. So after a step of at least `minMs`, all members tolerate a silence of `factor` times its duration, up to `maxMs`. That lasts for
+ * twice this silence, and at least for `lastsMs`, which is enough for the next attempt.
+ */
+const SLOW = { minMs: 50, factor: 2, maxMs: 120_000, lastsMs: 3000 };
+
+export class Coordinator implements Supervised, Announcer {
+  /** The highest version that this member wants to activate. */
+  readonly wanted: number;
+  notice: Notice = {};
+  readonly #machine: Machine;
+  readonly #runner: CommandRunner;
+  /** The announcement, and the values from which it was made. */
+  #report: { readonly text: string; readonly from: readonly unknown[] } = { text: "", from: [] };
+  #sent = { text: "", time: 0 };
+  #restsUntil = -Infinity;
+  #slow: { readonly graceMs: number; readonly until: number } | undefined;
+
+  constructor(machine: Machine, runner: CommandRunner, { maxVersion = Infinity }: AnyDefinition) {
+    this.#machine = machine;
+    this.#runner = runner;
+    this.wanted = Math.min(machine.newest, maxVersion);
+  }
+
+  start(host: MachineHost): void {
+    this.#machine.state.host = host;
+    this.#runner.onStep = (tookMs) => {
+      const graceMs = Math.min(SLOW.maxMs, Math.ceil(SLOW.factor * tookMs));
+      if (tookMs < SLOW.minMs || graceMs < (this.#slow?.graceMs ?? 0) / SLOW.factor) return;
+      const until = host.clock.now() + Math.max(SLOW.lastsMs, 2 * graceMs);
+      this.#slow = { graceMs: Math.max(graceMs, this.#slow?.graceMs ?? 0), until };
+    };
+  }
+
+  onTurn(now: number): void {
+    this.#machine.onTurn(now);
+    if (this.#host.leader() !== this.#host.id) this.#machine.failures.now = Infinity;
+    if (now > (this.#slow?.until ?? Infinity)) this.#slow = undefined;
+  }
+
+  get graceMs(): number {
+    return Math.max(this.#machine.graceMs, this.#slow?.graceMs ?? 0, this.notice.graceMs ?? 0);
+  }
+
+  get changedAt(): LogIndex {
+    return this.#machine.header.changedAt;
+  }
+
+  get snapshotThrough(): LogIndex {
+    return this.#machine.snapshotThrough;
+  }
+
+  get needsOperator(): boolean {
+    const [next, , isStuck] = this.notice.next ?? [];
+    return next === this.#machine.version + 1 && isStuck === true;
+  }
+
+  holdsCommands(_term: Term): boolean {
+    return this.#machine.header.version === 0;
+  }
+
+  /** If this member's start completes a deployment, it is ready only after the switch, so that its first calls run on the new version. */
+  get isReady(): boolean {
+    const { version } = this.#machine.header;
+    return version >= this.wanted || this.notice.next?.[0] === version + 1;
+  }
+
+  get waitingFor(): string | undefined {
+    const { version, newest } = this.#machine;
+    const [next, waitsFor] = this.notice.next ?? [];
+    const start = `version ${version} is active, and version ${version + 1}`;
+    if (version >= this.wanted && version < newest) return `${start} is held back by maxVersion`;
+    return next === version + 1 ? `${start} waits for ${waitsFor}` : undefined;
+  }
+
+  /** The leader names the active version, so that an operator can see a switch. */
+  get remark(): string | undefined {
+    const { version } = this.#machine.header;
+    const isLeader = this.#host.leader() === this.#host.id;
+    return isLeader && version > 1 ? `reports that version ${version} is active` : undefined;
+  }
+
+  get status(): DefinitionStatus {
+    const { header, failures } = this.#machine;
+    return { version: header.version, failures: failures.list() };
+  }
+
+  get announcement(): string {
+    const [{ notice }, { failedUpgrade }] = [this, this.#runner];
+    const [next, graceMs] = [
+      this.#machine.versions.get(this.#machine.version + 1),
+      this.#slow?.graceMs,
+    ];
+    const { text, from } = this.#report;
+    if (from[0] === notice && from[1] === next && from[2] === failedUpgrade && from[3] === graceMs)
+      return text;
+    const report: Report = { notice, next: next && outlineOf(next), failedUpgrade, graceMs };
+    this.#report = { text: JSON.stringify(report), from: [notice, next, failedUpgrade, graceMs] };
+    return this.#report.text;
+  }
+
+  onAnswer(text: string): void {
+    const [, before, wasStuck] = this.notice.next ?? [];
+    this.notice = parsed(text);
+    const [version, waitsFor, isStuck] = this.notice.next ?? [];
+    // The first notice after a restart can be older than this member's first response.
+    const isStale = `, ${waitsFor}`.includes(`, ${nameOf(this.#host.id)} (no response`);
+    if (isStuck === true && (waitsFor !== before || wasStuck !== true) && !isStale)
+      this.#host.logger.warn(`version ${version} waits for ${waitsFor}`);
+  }
+
+  decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined {
+    const { header, versions, definition } = this.#machine;
+    if (header.version === 0) {
+      const first = versions.get(this.wanted) ?? definition;
+      return encodeStart({ outline: outlineOf(first), initial: first.initial });
+    }
+    const all = reportsOf<Report>(members);
+    const { next, graceMs } = this.tell(all, cluster);
+    const version = header.version + 1;
+    const isDue = next === undefined && (cluster.formatVersion ?? 0) >= version;
+    // A slow `upgrade` has cost an election before. The next attempt completes only if all members know how long to wait for it.
+    const isReady = (each: Reporter): boolean =>
+      each.next?.version === version && (each.notice?.graceMs ?? 0) >= (graceMs ?? 0);
+    return isDue && all.every(isReady) ? Buffer.from(MARK.upgrade) : undefined;
+  }
+
+  /** Sends the notice, with the fields in `more`, to the members that lack it. */
+  tell(all: readonly Reporter[], { time }: LedCluster, more?: object): Notice {
+    this.#machine.failures.now = time;
+    const graces = all.map(({ graceMs = 0, isUnreachable }) => (isUnreachable ? 0 : graceMs));
+    const notice: Notice = {
+      from: this.#host.id,
+      next: nextVersionOf(all, this.#machine.header.version + 1, this.#host.id),
+      graceMs: Math.max(...graces) || undefined,
+      ...more,
+    };
+    const text = JSON.stringify(notice);
+    if (text === this.#sent.text && Math.abs(time - this.#sent.time) < REPEAT_MS) return notice;
+    this.#sent = { text, time };
+    for (const member of all) if (JSON.stringify(member.notice ?? {}) !== text) member.answer(text);
+    return notice;
+  }
+
+  whileLeading({ time, term }: LedCluster): Uint8Array | undefined {
+    const machine = this.#machine;
+    const { definition, version } = machine;
+    if (definition.whileLeading === undefined) return undefined;
+    const { clock, logger } = this.#host;
+    const startedAt = clock.now();
+    if (this.holdsCommands(term) || startedAt < this.#restsUntil) return undefined;
+    const count = machine.activity.whileLeading;
+    try {
+      const due = machine.view((state) => definition.whileLeading?.(state, { time, version }));
+      // JavaScript has many ways to say that nothing is due, as in `isDue && command`.
+      if (due === undefined || due === null || due === false) return undefined;
+      if (!Array.isArray(due))
+        throw new TypeError(`it must return [name, input], not ${format(due)}`);
+      const bytes = Buffer.from(machine.parse(due[0] as string, due[1]));
+      if (bytes.length <= MAX_VALUE_BYTES) return bytes;
+      throw new RangeError(`its command has more than ${MAX_VALUE_BYTES} bytes`);
+    } catch (error) {
+      const text = describeThrown(error);
+      logger.error(`whileLeading has failed: ${text}`);
+      count.errors += 1;
+      machine.failures.add(count.name, errorLine("RAFT_QUERY_FAILED", "rejected", text), time);
+      return undefined;
+    } finally {
+      const now = clock.now();
+      count.calls += 1;
+      count.ms += now - startedAt;
+      this.#restsUntil = now + Math.min(MAX_REST_MS, REST * (now - startedAt));
+    }
+  }
+
+  get #host(): MachineHost {
+    return this.#machine.state.host as MachineHost;
+  }
+}
+
+/** Returns the members with the fields of their reports. */
+export function reportsOf<Fields>({ all }: LedMembers): (LedMember & Partial<Fields>)[] {
+  return all.map(
+    (each) => ({ ...parsed(each.announcement), ...each }) as LedMember & Partial<Fields>,
+  );
+}
+
+function nextVersionOf(all: readonly Reporter[], version: number, leader: NodeId): Notice["next"] {
+  const willing = all.filter(({ formatVersion = 0 }) => formatVersion >= version);
+  const model = willing.find(({ id }) => id === leader) ?? willing[0];
+  if (model === undefined) return undefined;
+  const reasons = all.flatMap(({ name, silentMs, formatVersion, failedUpgrade, next }) => {
+    if (formatVersion === undefined || silentMs > UNREACHABLE_AFTER_MS)
+      return `${name} (no response: start it, or remove it if it is lost)`;
+    if (formatVersion < version) return `${name} (older code, or maxVersion)`;
+    if (failedUpgrade !== undefined) return `${name} (upgrade has thrown ${failedUpgrade})`;
+    const isComparable = next?.version === version && model.next?.version === version;
+    const difference = isComparable ? differenceOf(next, model.next) : undefined;
+    return difference === undefined
+      ? []
+      : `${name} (its version ${version} ${difference}, unlike that of ${model.name})`;
+  });
+  const isStuck = all.some(
+    (each) => each.silentMs > UNREACHABLE_AFTER_MS || each.failedUpgrade !== undefined,
+  );
+  return reasons.length === 0 ? undefined : [version, reasons.join(", "), isStuck];
+}
+
+/** Names a field or a command that only one of two versions has. */
+function differenceOf(own: Outline, other: Outline): string | undefined {
+  for (const [list, noun] of [
+    ["fields", "field"],
+    ["names", "command"],
+  ] as const) {
+    const [name] = new Set(own[list]).symmetricDifference(new Set(other[list]));
+    if (name !== undefined)
+      return `${own[list].includes(name) ? "has" : "lacks"} the ${noun} ${JSON.stringify(name)}`;
+  }
+  return undefined;
+}
+
+/** Parses the message of another member. An invalid one counts as empty. */
+function parsed(text = "{}"): object {
+  try {
+    return Object(JSON.parse(text)) as object;
+  } catch {
+    return {};
+  }
+}
