@@ -1,11 +1,11 @@
 /** Exports of `quorate`: `embed` and `connect` for the store, and the definitions of modules, queues and workflows. */
 
-import type * as changes from "./store/protocol/changes.ts";
-import type * as keys from "./store/protocol/keys.ts";
+import type * as changes from "./store/watch/protocol/changes.ts";
+import type * as keys from "./store/keys/protocol/keys.ts";
 import type * as results from "./store/protocol/results.ts";
 import type { PlainValue } from "./store/protocol/values.ts";
 
-export type { CacheOptions, Cache } from "./store/client/cache.ts";
+export type { CacheOptions, Cache } from "./store/watch/client/cache.ts";
 export type { GetResult } from "./store/client/calls.ts";
 export type { Client, ClientOptions } from "./store/client/client.ts";
 export type {
@@ -13,11 +13,11 @@ export type {
   ElectionOptions,
   Election,
   Leader,
-} from "./store/client/election.ts";
-export type { JobHandler, Job, JobEvent } from "./store/client/jobs/attempt.ts";
-export type { CronHandler, CronJob, CronOptions, CronTimes } from "./store/client/jobs/cron.ts";
-export type { EnqueueResult, NewJob } from "./store/client/jobs/enqueue-many.ts";
-export type { JobInfo, JobPage, ListJobsOptions } from "./store/client/jobs/lookups.ts";
+} from "./store/locks/client/election.ts";
+export type { JobHandler, Job, JobEvent } from "./store/jobs/client/attempt.ts";
+export type { CronHandler, CronJob, CronOptions, CronTimes } from "./store/jobs/client/cron.ts";
+export type { EnqueueResult, NewJob } from "./store/jobs/client/enqueue-many.ts";
+export type { JobInfo, JobPage, ListJobsOptions } from "./store/jobs/client/lookups.ts";
 export type {
   EnqueueOptions,
   DeadLetter,
@@ -30,17 +30,17 @@ export type {
   QueueOptions,
   RescheduleOptions,
   WorkOptions,
-} from "./store/client/jobs/queue.ts";
-export { workflow } from "./store/client/jobs/workflow.ts";
+} from "./store/jobs/client/queue.ts";
+export { workflow } from "./store/jobs/client/workflow.ts";
 export type {
   ChildOptions,
   Flow,
   NamedSignal,
   ReceiveOptions,
-} from "./store/client/jobs/workflow.ts";
-export type { StepContext, StepOptions } from "./store/client/jobs/step.ts";
-export type { StepInfo } from "./store/client/jobs/history.ts";
-export type { ScheduleOptions } from "./store/client/jobs/schedules.ts";
+} from "./store/jobs/client/workflow.ts";
+export type { StepContext, StepOptions } from "./store/jobs/client/step.ts";
+export type { StepInfo } from "./store/jobs/client/history.ts";
+export type { ScheduleOptions } from "./store/jobs/client/schedules.ts";
 export type {
   IncrementOptions,
   ExpireResult,
@@ -50,8 +50,8 @@ export type {
   PutOptions,
   Transaction,
   WriteOptions,
-} from "./store/client/keys.ts";
-export type { GrantLeaseOptions, Lease } from "./store/client/leases.ts";
+} from "./store/keys/client/keys.ts";
+export type { GrantLeaseOptions, Lease } from "./store/leases/client/leases.ts";
 export type {
   LockInfo,
   QueueInfo,
@@ -59,24 +59,24 @@ export type {
   ListLocksOptions,
   ListOptions,
 } from "./store/client/lists.ts";
-export type { HeldLock, Lock, LockOptions, SemaphoreOptions } from "./store/client/locks.ts";
+export type { HeldLock, Lock, LockOptions, SemaphoreOptions } from "./store/locks/client/locks.ts";
 export type {
   Registration,
   Service,
   PickOptions,
   RegisterOptions,
   ServiceInstance,
-} from "./store/client/service-registry.ts";
+} from "./store/leases/client/service-registry.ts";
 export type {
   Table,
   TableInTransaction,
   TableWatchOptions,
   TableWrites,
-} from "./store/client/table.ts";
-export type { JobWrites } from "./store/client/jobs/job-writes.ts";
-export type { TransactionClient, TransactionWrites } from "./store/client/transactions.ts";
-export type { ChannelEvent, ChannelOptions, Channel } from "./store/client/channels.ts";
-export type { WatchEvent, WatchOptions } from "./store/client/watch.ts";
+} from "./store/keys/client/table.ts";
+export type { JobWrites } from "./store/jobs/client/job-writes.ts";
+export type { TransactionClient, TransactionWrites } from "./store/keys/client/transactions.ts";
+export type { ChannelEvent, ChannelOptions, Channel } from "./store/watch/client/channels.ts";
+export type { WatchEvent, WatchOptions } from "./store/watch/client/watch.ts";
 export { connect } from "./store/embed/connect.ts";
 export { embed } from "./store/embed/embed.ts";
 export type { Connected, ConnectOptions } from "./store/embed/connect.ts";
@@ -85,14 +85,14 @@ export type { EmbedOptions } from "./store/embed/options.ts";
 export type { MemberEvents } from "./store/embed/supervisor.ts";
 export type * from "./store/protocol/errors.ts";
 export { STORE_NAME } from "./store/protocol/commands.ts";
-export type { JobPriority } from "./store/protocol/job-operations.ts";
-export type { QueueStatus, SubscriptionInfo } from "./store/protocol/jobs.ts";
+export type { JobPriority } from "./store/jobs/protocol/job-operations.ts";
+export type { QueueStatus, SubscriptionInfo } from "./store/jobs/protocol/jobs.ts";
 export type { JobState } from "./store/protocol/results.ts";
-export { MAX_KEY_TTL_MS } from "./store/protocol/keys.ts";
-export type { Expiry } from "./store/protocol/keys.ts";
-export type { RangeOptions, RangePage, ScanOptions } from "./store/protocol/ranges.ts";
-export type { RangeResult } from "./store/client/ranges.ts";
-export type { LeaseInfo } from "./store/protocol/leases.ts";
+export { MAX_KEY_TTL_MS } from "./store/keys/protocol/keys.ts";
+export type { Expiry } from "./store/keys/protocol/keys.ts";
+export type { RangeOptions, RangePage, ScanOptions } from "./store/keys/protocol/ranges.ts";
+export type { RangeResult } from "./store/keys/client/ranges.ts";
+export type { LeaseInfo } from "./store/leases/protocol.ts";
 export type {
   ClientIndexes,
   IndexRangeOptions,
@@ -102,9 +102,9 @@ export type {
   IndexValue,
   NamedIndex,
   Row,
-} from "./store/protocol/index-types.ts";
-export type { IndexInfo } from "./store/protocol/indexes.ts";
-export { defineModule, table } from "./store/protocol/define-module.ts";
+} from "./store/modules/protocol/index-types.ts";
+export type { IndexInfo } from "./store/modules/protocol/indexes.ts";
+export { defineModule, table } from "./store/modules/protocol/define-module.ts";
 export type {
   CommandContext,
   CommandTable,
@@ -114,15 +114,15 @@ export type {
   QueryTable,
   TableBuilder,
   TableDefinition,
-} from "./store/protocol/define-module.ts";
-export { defineQueue } from "./store/protocol/define-queue.ts";
-export type { QueueDefinition } from "./store/protocol/define-queue.ts";
+} from "./store/modules/protocol/define-module.ts";
+export { defineQueue } from "./store/jobs/protocol/define-queue.ts";
+export type { QueueDefinition } from "./store/jobs/protocol/define-queue.ts";
 export type {
   JobOptions,
   JobWrite,
   MessageOptions,
   SendOptions,
-} from "./store/protocol/job-arguments.ts";
+} from "./store/jobs/protocol/job-arguments.ts";
 export { valueFromJson } from "./store/protocol/plain-data.ts";
 export { valueToJson } from "./store/protocol/values.ts";
 export type { StandardSchema } from "./raft/util/schemas.ts";
@@ -161,4 +161,4 @@ export type VersionedValue<Value = PlainValue> = results.VersionedValue<Value>;
 export type KeyEntry<Value = PlainValue> = results.KeyEntry<Value>;
 /** A change of a key. */
 export type KeyChange<Value = PlainValue> = changes.KeyChange<Value>;
-export type { MigrationInfo, ReleaseInfo } from "./store/protocol/releases.ts";
+export type { MigrationInfo, ReleaseInfo } from "./store/releases/protocol.ts";

@@ -293,18 +293,18 @@ function citationsOf(name: string): readonly { readonly path: string; readonly n
 test.each([
   ["test/core/RULES.md", "(?<!store |embedding |http |two-phase )\\brules?"],
   ["test/store/embed/RULES.md", "embedding rules?"],
-  ["test/store/http/RULES.md", "http rules?"],
+  ["test/integrations/http/RULES.md", "http rules?"],
   ["test/store/RULES.md", "store rules?"],
-  ["test/store/two-phase/RULES.md", "two-phase rules?"],
+  ["test/integrations/two-phase/RULES.md", "two-phase rules?"],
 ])("all rules of %s that tests cite exist", (list, name) => {
   const known = rulesIn(list);
   expect(citationsOf(name).filter(({ number }) => !known.includes(number))).toEqual([]);
 });
 
 test.each([
-  ["test/store/http/RULES.md", "http rules?"],
+  ["test/integrations/http/RULES.md", "http rules?"],
   ["test/store/RULES.md", "store rules?"],
-  ["test/store/two-phase/RULES.md", "two-phase rules?"],
+  ["test/integrations/two-phase/RULES.md", "two-phase rules?"],
   ["test/store/embed/RULES.md", "embedding rules?"],
 ])("a test cites each rule in %s", (list, name) => {
   const cited = new Set(citationsOf(name).map(({ number }) => number));

@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { promisify } from "node:util";
 import { defineQueue, embed, workflow } from "../../src/index.ts";
-import { rateLimitStore, sessionStore } from "../../src/store/adapters/index.ts";
+import { rateLimitStore, sessionStore } from "../../src/integrations/adapters/index.ts";
 import { counter, liveMib, liveMibOfMember, tickets } from "./in-member.ts";
 
 export type Calls = typeof calls;

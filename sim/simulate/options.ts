@@ -33,7 +33,7 @@ import type {
   CommandsOf,
   StatesOf,
 } from "../../src/replicate/definition/definition.ts";
-import { moduleRule } from "../../src/store/protocol/define-module.ts";
+import { moduleRule } from "../../src/store/modules/protocol/define-module.ts";
 import { PROFILES } from "../simulator/schedule/schedule.ts";
 import type { ActionType, FaultProfile } from "../simulator/schedule/action.ts";
 import { isKept, type DefinitionCalls } from "./operation.ts";

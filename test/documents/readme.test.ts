@@ -19,7 +19,7 @@ import { promisify } from "node:util";
 import { runInThisContext } from "node:vm";
 import { transformSync } from "esbuild";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
-import type { Leader } from "../../src/store/client/election.ts";
+import type { Leader } from "../../src/store/locks/client/election.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { RaftNode } from "../../src/raft/node/node.ts";
 import { memoryStorage } from "../../src/raft/storage/memory.ts";

@@ -13,7 +13,7 @@ import type { Tables } from "../../src/raft/interfaces/tables.ts";
 import { TO_MEMBER } from "../../src/raft/util/address.ts";
 import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 import { Client } from "../../src/store/client/client.ts";
-import { workflow } from "../../src/store/client/jobs/workflow.ts";
+import { workflow } from "../../src/store/jobs/client/workflow.ts";
 import { commands } from "../../src/store/protocol/commands.ts";
 import { queries } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
@@ -56,7 +56,7 @@ import {
   SEGMENT_BYTES,
 } from "./recording.ts";
 import { freeName } from "./recording-name.ts";
-import { listTwoPhase, twoPhase } from "../../src/store/two-phase/index.ts";
+import { listTwoPhase, twoPhase } from "../../src/integrations/two-phase/index.ts";
 import { pathsIn } from "../support/paths.ts";
 
 afterEach(closeAll);

@@ -11,7 +11,7 @@ import type { AppliedCommand, StateMachine } from "../../src/raft/interfaces/sta
 import type { ClientLink } from "../../src/raft/interfaces/transport.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../src/store/protocol/commands.ts";
-import { defineModule, table } from "../../src/store/protocol/define-module.ts";
+import { defineModule, table } from "../../src/store/modules/protocol/define-module.ts";
 import { unpackQuery } from "../../src/store/protocol/queries.ts";
 import { kvStore } from "../../src/store/member/kv-store.ts";
 import { decodeSessionCommand } from "../../src/raft/codec/sessions.ts";

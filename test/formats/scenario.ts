@@ -4,14 +4,14 @@ import assert from "node:assert/strict";
 import { setTimeout as delay } from "node:timers/promises";
 import type { Client } from "../../src/store/client/client.ts";
 import { defineQueue } from "../../src/index.ts";
-import { workflow } from "../../src/store/client/jobs/workflow.ts";
+import { workflow } from "../../src/store/jobs/client/workflow.ts";
 import type { StoreCommand } from "../../src/store/protocol/commands.ts";
-import type { JobEnd } from "../../src/store/protocol/jobs.ts";
-import { releaseOf } from "../../src/store/protocol/releases.ts";
+import type { JobEnd } from "../../src/store/jobs/protocol/jobs.ts";
+import { releaseOf } from "../../src/store/releases/protocol.ts";
 import { FakeParticipant, hang, refuse } from "../store/support/fake-participant.ts";
 import { RECORDED_AT, seats } from "./recording.ts";
 import type { Recording } from "./recording.ts";
-import { twoPhase } from "../../src/store/two-phase/index.ts";
+import { twoPhase } from "../../src/integrations/two-phase/index.ts";
 
 const { id: release } = releaseOf([seats]);
 

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { errorWith } from "../../src/store/protocol/error-fields.ts";
+import { errorWith } from "../../src/store/modules/protocol/error-fields.ts";
 
 test.each([
   ["RAFT_FULL", "RAFT_LIMIT_REACHED"],

@@ -13,7 +13,7 @@ import { Keyv as Keyv6 } from "keyv";
 import { Keyv as Keyv5 } from "keyv-5";
 import * as vitest from "vitest";
 import { afterAll, describe, test } from "vitest";
-import { keyvStore } from "../../src/store/adapters/index.ts";
+import { keyvStore } from "../../src/integrations/adapters/index.ts";
 import { testCluster } from "../../src/store/testing/index.ts";
 
 type Tests = (runner: object, Keyv: unknown, store: () => unknown) => void;

@@ -242,7 +242,7 @@ describe("the code that a program loads", () => {
       .match(/^.*\/dist\/bundles\/.*/gm)
       ?.flatMap((url) => modulesIn(new URL(url)));
 
-    expect(modules).toContain("dist/src/store/http/server.js");
+    expect(modules).toContain("dist/src/integrations/http/server.js");
     expect(modules?.filter((path) => /\/(?:libc|level)/.test(path))).toEqual([]);
   });
 

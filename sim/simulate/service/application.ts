@@ -3,9 +3,9 @@
 import { dataIn } from "../../../src/store/protocol/plain-data.ts";
 import { fromStored } from "../../../src/store/protocol/values.ts";
 import { messageOf } from "../../../src/raft/errors.ts";
-import { tablesIn as declaredIn } from "../../../src/store/protocol/define-module.ts";
-import type { Module } from "../../../src/store/protocol/define-module.ts";
-import { runWithTimeLimit } from "../../../src/store/member/modules/time-limit.ts";
+import { tablesIn as declaredIn } from "../../../src/store/modules/protocol/define-module.ts";
+import type { Module } from "../../../src/store/modules/protocol/define-module.ts";
+import { runWithTimeLimit } from "../../../src/store/modules/member/time-limit.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { durableTables } from "../../../src/tables/durable.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";

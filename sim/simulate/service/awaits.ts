@@ -7,7 +7,7 @@
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
-import type { WorkflowRun } from "../../../src/store/client/jobs/workflow-run.ts";
+import type { WorkflowRun } from "../../../src/store/jobs/client/workflow-run.ts";
 import type { Task } from "./journal.ts";
 
 /** Holds up a function at an `await`. It continues when `resume` is called, which may never happen. */

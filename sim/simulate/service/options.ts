@@ -2,10 +2,10 @@
 
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { Client } from "../../../src/store/client/client.ts";
-import type { Job } from "../../../src/store/client/jobs/attempt.ts";
-import type { DeadLetter } from "../../../src/store/client/jobs/queue.ts";
-import type { JobWrites } from "../../../src/store/client/jobs/job-writes.ts";
-import type { Module, TableDefinition } from "../../../src/store/protocol/define-module.ts";
+import type { Job } from "../../../src/store/jobs/client/attempt.ts";
+import type { DeadLetter } from "../../../src/store/jobs/client/queue.ts";
+import type { JobWrites } from "../../../src/store/jobs/client/job-writes.ts";
+import type { Module, TableDefinition } from "../../../src/store/modules/protocol/define-module.ts";
 import type { PlainValue } from "../../../src/store/protocol/values.ts";
 import type { SeededRandom, SimulateOptions } from "../options.ts";
 

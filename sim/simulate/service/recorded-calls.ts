@@ -2,7 +2,7 @@
 
 import { messageOf } from "../../../src/raft/errors.ts";
 import { isObject } from "../../../src/raft/util/check-options.ts";
-import { LockHandle } from "../../../src/store/client/locks.ts";
+import { LockHandle } from "../../../src/store/locks/client/locks.ts";
 import { runningNow, within, type Running } from "./awaits.ts";
 import type { Activity, Journal } from "./journal.ts";
 import { valueText } from "../operation.ts";

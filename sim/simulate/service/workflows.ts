@@ -1,8 +1,8 @@
 /** Watches the workflows of a user: tells their steps, shortens their long waits, and finds code that belongs into a step. */
 
 import { inspect } from "node:util";
-import type { StepContext } from "../../../src/store/client/jobs/step.ts";
-import { WorkflowRun } from "../../../src/store/client/jobs/workflow-run.ts";
+import type { StepContext } from "../../../src/store/jobs/client/step.ts";
+import { WorkflowRun } from "../../../src/store/jobs/client/workflow-run.ts";
 import type { Scheduler } from "../../simulator/engine/scheduler.ts";
 import { placeInCode, runningNow, within, type Running } from "./awaits.ts";
 import type { Journal } from "./journal.ts";

@@ -3,7 +3,7 @@
  * jobs that are left.
  */
 
-import type { JobHandler } from "../../../src/store/client/jobs/attempt.ts";
+import type { JobHandler } from "../../../src/store/jobs/client/attempt.ts";
 import type { FinalCall, Workload, WorkloadWorld } from "../../simulator/cluster/application.ts";
 import { KIND } from "../../simulator/engine/scheduler.ts";
 import type { ClientOperation } from "../../simulator/engine/trace.ts";

@@ -4,7 +4,7 @@ import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { ConnectionHandler } from "../../../src/raft/interfaces/transport.ts";
 import { FORMAT_VERSION } from "../../../src/store/protocol/commands.ts";
 import { storeOfBuild } from "../../../src/store/member/kv-store.ts";
-import { OwnRelease } from "../../../src/store/member/releases/own-release.ts";
+import { OwnRelease } from "../../../src/store/releases/member/own-release.ts";
 import { durableTables } from "../../../src/tables/durable.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
 import type { Application } from "../cluster/application.ts";

@@ -44,17 +44,17 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
   ],
   "HTTP, metrics, and the clients of other software": [
     "integrations/",
-    "store/adapters/index.ts",
-    "store/adapters/keyv.ts",
-    "store/adapters/socket-io.ts",
+    "integrations/adapters/index.ts",
+    "integrations/adapters/keyv.ts",
+    "integrations/adapters/socket-io.ts",
     "raft/util/exchange.ts",
     "raft/util/http-responses.ts",
     "raft/util/metrics.ts",
     "store/client/traces.ts",
-    "store/http/",
+    "integrations/http/",
     "store/metrics/",
-    "store/opentelemetry/",
-    "store/two-phase/postgres",
+    "integrations/traces/",
+    "integrations/two-phase/postgres",
     "store/util/shared-work.ts",
     "store/util/web.ts",
   ],
@@ -86,8 +86,8 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     replicate/draft/diff: cannotHappen; replicate/definition/machine: #onMisfit; raft/node/supervisor: compare;`,
   "only checks options, or reports a wrong option or installation": `
     core/options: format; replicate/definition/definition: commandsRule, previous; raft/errors: cannotLoad; raft/node/node: close;
-    raft/node/options: nameIn; raft/storage/checks: alreadyOpened; store/protocol/cron-fields: problemWith;
-    store/protocol/indexes: tooManyValues;`,
+    raft/node/options: nameIn; raft/storage/checks: alreadyOpened; store/jobs/protocol/cron-fields: problemWith;
+    store/modules/protocol/indexes: tooManyValues;`,
   "only gives types, or completes an interface": `
     raft/client/member-client: close; replicate/definition/definition: defineState; store/member/state-machine: apply;`,
   "only the model checker, `simulate`, tests or users of `quorate/core` call it": `
@@ -96,13 +96,13 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/node/node: submit; raft/node/snapshots/taker: get size; raft/util/scope: renew;`,
   "only HTTP, metrics, Keyv, session libraries or the command line call it": `
     raft/node/events: get #name, #publishTurn; tables/records: recordsInSnapshot; raft/util/logging: publicText;
-    store/adapters/order: runAlone, idle; store/adapters/sessions: toJSON;
+    integrations/adapters/order: runAlone, idle; integrations/adapters/sessions: toJSON;
     store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, typedFrom, exactJson, bytesFor, bytesInBase64;`,
   "only `connect`, `embed`, `replicate` or the command line call it, in a real process": `
     raft/node/node: turnAtOnce; raft/util/logging: lineLogger, escaping, skipJsonWarning; raft/util/promises: retry;
-    store/client/client: connect; store/client/jobs/unhandled-rejections: onUnhandled;
-    store/protocol/commands: hasWrites, isData; store/protocol/define-module: modulesIn;
-    store/protocol/module-calls: isData; store/protocol/schedules: isData;`,
+    store/client/client: connect; store/jobs/client/unhandled-rejections: onUnhandled;
+    store/protocol/commands: hasWrites, isData; store/modules/protocol/define-module: modulesIn;
+    store/modules/protocol/module-calls: isData; store/jobs/protocol/schedules: isData;`,
   "only real transports call it": `
     raft/client/connection: onProgress; raft/node/node: onProgress; raft/transport/messages: isBulk;
     raft/util/address: parseAddress, expectedAddress, formatAddress, isLoopback, wrongCluster, connectAborted;
@@ -114,15 +114,15 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     tables/database: betweenBatches, isIntact;
     tables/durable: format, isEmpty, storageId, betweenBatches, onDamage, #moveIn, startsIn, catchUp, pathOf;
     tables/durable: keyOf, findDamage; tables/load-when-open: findDamage;
-    store/member/modules/caller-queries: #onSlowRead;`,
+    store/modules/member/caller-queries: #onSlowRead;`,
   "only the replay of the commands of 0.4.0 calls it": `
     raft/node/supervisor: savedIndex;`,
   "needs real time": `
-    raft/interfaces/clock: setTimer, defer, soon; store/member/modules/time-limit: wasIdle, runWithTimeLimit;`,
+    raft/interfaces/clock: setTimer, defer, soon; store/modules/member/time-limit: wasIdle, runWithTimeLimit;`,
   "no generator yet: queries that scan, are slow, run twice, or fail in the caller": `
     raft/node/reads: withoutWaiting; store/client/in-process-reads: has, range, scan;
-    store/client/nearby-queries: #readAsUsual, readIndex; store/member/modules/query-runner: ask, scan;
-    store/member/modules/time-limit: checkAsync, error; store/protocol/indexes: scan;`,
+    store/modules/client/nearby-queries: #readAsUsual, readIndex; store/modules/member/query-runner: ask, scan;
+    store/modules/member/time-limit: checkAsync, error; store/modules/protocol/indexes: scan;`,
   "no generator yet: these uses of drafts and views, and waiting queries of a definition": `
     replicate/draft/collections: get size, has, getOrInsert, getOrInsertComputed, values, forEach, entries, value, set;
     replicate/draft/contents: get size, clear; replicate/draft/handles: fail, get size, values;
@@ -133,22 +133,22 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     raft/cluster/bootstrap: withBackup; raft/cluster/discovery/discovery: #bootstrapFrom, #stage, #untilFilled;
     core/snapshot: onBootstrapFrom; raft/node/failures: adviceOn; raft/node/node: isBackup;
     raft/server/backup-receiver: add, noUpload; raft/server/served-connection: #receiveBackup;
-    store/two-phase/abandoned-transactions: #examine; store/two-phase/records: adopt;`,
+    integrations/two-phase/abandoned-transactions: #examine; integrations/two-phase/records: adopt;`,
   "no generator yet: these kinds of damage, and repairs that overlap or are interrupted": `
     raft/codec/blocks: #damaged; raft/node/repair: join; raft/node/snapshots/incoming: abandon;
     tables/durable-table: get writes;`,
   "no generator yet: these edits of schemas, tables and workflows": `
-    tables/records: unknownTable; store/client/jobs/attempt: warn; store/client/jobs/parking: park;
-    store/client/jobs/replay: repeatText; store/client/jobs/step: get hasTimedOut;
-    store/member/releases/admission: isOld; store/member/releases/check: #hasRows, #addLimit;
-    store/member/releases/rollout: #isInvalidRow;
-    store/member/releases/samples: coversSummary, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn, isShown;
-    store/member/releases/samples: counts, read, matters; store/protocol/hidden-fields: bare; store/state/keys: isFinal;`,
+    tables/records: unknownTable; store/jobs/client/attempt: warn; store/jobs/client/parking: park;
+    store/jobs/client/replay: repeatText; store/jobs/client/step: get hasTimedOut;
+    store/releases/member/admission: isOld; store/releases/member/check: #hasRows, #addLimit;
+    store/releases/member/rollout: #isInvalidRow;
+    store/releases/member/samples: coversSummary, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn, isShown;
+    store/releases/member/samples: counts, read, matters; store/modules/protocol/hidden-fields: bare; store/keys/state/keys: isFinal;`,
   "no generator yet: a storage on a key-value database, and some rare calls and errors": `
     raft/cluster/discovery/discovery: resolve; raft/node/backup-log: logChanged; raft/server/with-clients: attributed;
-    raft/storage/key-value: *; store/client/jobs/step: #onAbort; store/client/jobs/worker: #refuse, #sendApart;
-    store/member/jobs/warnings: #countDropped; store/member/modules/recorded-effects: has;
-    store/two-phase/abandoned-transactions: late;`,
+    raft/storage/key-value: *; store/jobs/client/step: #onAbort; store/jobs/client/worker: #refuse, #sendApart;
+    store/jobs/member/warnings: #countDropped; store/modules/member/recorded-effects: has;
+    integrations/two-phase/abandoned-transactions: late;`,
 };
 
 /** The path below `src` and the name of each function in `NOT_CALLED`. */

@@ -4,7 +4,7 @@ import type { LogIndex } from "../../../src/core/types.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { attributed, encodeCommand, stamped } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
-import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
+import type { TransactionOperation } from "../../../src/store/keys/protocol/transactions.ts";
 import { MAX_VALUE_LENGTH } from "../../../src/store/protocol/values.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { EARLIEST_MS } from "../../simulator/engine/wall-clock.ts";

@@ -15,14 +15,14 @@ import type { Rules } from "../../raft/util/check-options.ts";
 import { escaping, neverFailing } from "../../raft/util/logging.ts";
 import { orReject } from "../../raft/util/promises.ts";
 import { STORE_NAME } from "../protocol/commands.ts";
-import type { ClientIndexes } from "../protocol/index-types.ts";
-import type { IndexInfo } from "../protocol/indexes.ts";
-import type { SubscriptionInfo } from "../protocol/jobs.ts";
-import { leaseTtlRule, type LeaseInfo } from "../protocol/leases.ts";
-import type { Expectation, KeyOperation } from "../protocol/keys.ts";
-import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";
+import type { ClientIndexes } from "../modules/protocol/index-types.ts";
+import type { IndexInfo } from "../modules/protocol/indexes.ts";
+import type { SubscriptionInfo } from "../jobs/protocol/jobs.ts";
+import { leaseTtlRule, type LeaseInfo } from "../leases/protocol.ts";
+import type { Expectation, KeyOperation } from "../keys/protocol/keys.ts";
+import type { RangeOptions, ScanOptions } from "../keys/protocol/ranges.ts";
 import { fromStored } from "../protocol/values.ts";
-import type { MigrationInfo, ReleaseInfo } from "../protocol/releases.ts";
+import type { MigrationInfo, ReleaseInfo } from "../releases/protocol.ts";
 import type { PlainValue, Plain, PlainResult, Writable } from "../protocol/values.ts";
 import type {
   IndexesIn,
@@ -30,19 +30,24 @@ import type {
   Module,
   ModuleClient,
   ValueIn,
-} from "../protocol/define-module.ts";
+} from "../modules/protocol/define-module.ts";
 import type { StandardSchema } from "../../raft/util/schemas.ts";
 import { streamBackup } from "./backup.ts";
-import { loadCache, type CacheOptions, type Cache } from "./cache.ts";
+import { loadCache, type CacheOptions, type Cache } from "../watch/client/cache.ts";
 import { plainPuts, storeCalls, type Convert, type GetResult, type StoreCalls } from "./calls.ts";
-import { Broadcaster } from "./broadcasts.ts";
-import { Channels, type ChannelOptions, type Channel } from "./channels.ts";
-import { Election, type ElectionOptions } from "./election.ts";
-import { CronJobs, type CronHandler, type CronOptions, type CronTimes } from "./jobs/cron.ts";
-import { JobIds } from "../protocol/job-arguments.ts";
-import type { AnySignals, Named, QueueDefinition } from "../protocol/define-queue.ts";
-import { Queue, Topic } from "./jobs/queue.ts";
-import { deleteSchedule, setSchedule, type ScheduleOptions } from "./jobs/schedules.ts";
+import { Broadcaster } from "../watch/client/broadcasts.ts";
+import { Channels, type ChannelOptions, type Channel } from "../watch/client/channels.ts";
+import { Election, type ElectionOptions } from "../locks/client/election.ts";
+import {
+  CronJobs,
+  type CronHandler,
+  type CronOptions,
+  type CronTimes,
+} from "../jobs/client/cron.ts";
+import { JobIds } from "../jobs/protocol/job-arguments.ts";
+import type { AnySignals, Named, QueueDefinition } from "../jobs/protocol/define-queue.ts";
+import { Queue, Topic } from "../jobs/client/queue.ts";
+import { deleteSchedule, setSchedule, type ScheduleOptions } from "../jobs/client/schedules.ts";
 import {
   changeFrom,
   numberIn,
@@ -62,20 +67,25 @@ import {
   type PutOptions,
   type Transaction,
   type WriteOptions,
-} from "./keys.ts";
-import { ClientLeases, DEFAULT_TTL_MS, type GrantLeaseOptions, type Lease } from "./leases.ts";
+} from "../keys/client/keys.ts";
+import {
+  ClientLeases,
+  DEFAULT_TTL_MS,
+  type GrantLeaseOptions,
+  type Lease,
+} from "../leases/client/leases.ts";
 import { listLeases, listLocks, listQueues, listSchedules, listSubscriptions } from "./lists.ts";
 import type { LockInfo, QueueInfo, ScheduleInfo, ListLocksOptions, ListOptions } from "./lists.ts";
-import { Lock, lockFrom, LockRequests, semaphoreFrom } from "./locks.ts";
-import type { LockOptions, SemaphoreOptions } from "./locks.ts";
-import { moduleClient, waitForRelease, type Shortcuts } from "./modules.ts";
-import { deletePrefix, readRange, scanRange, type RangeResult } from "./ranges.ts";
-import { Service, prefixOf, register } from "./service-registry.ts";
-import type { Registration, RegisterOptions } from "./service-registry.ts";
-import { Table, tableIn, tableNamed, type KeyCalls } from "./table.ts";
-import { TransactionCall, type TransactionClient } from "./transactions.ts";
-import { Turns } from "./transaction-turns.ts";
-import { watch, type WatchEvent, type WatchOptions } from "./watch.ts";
+import { Lock, lockFrom, LockRequests, semaphoreFrom } from "../locks/client/locks.ts";
+import type { LockOptions, SemaphoreOptions } from "../locks/client/locks.ts";
+import { moduleClient, waitForRelease, type Shortcuts } from "../modules/client/modules.ts";
+import { deletePrefix, readRange, scanRange, type RangeResult } from "../keys/client/ranges.ts";
+import { Service, prefixOf, register } from "../leases/client/service-registry.ts";
+import type { Registration, RegisterOptions } from "../leases/client/service-registry.ts";
+import { Table, tableIn, tableNamed, type KeyCalls } from "../keys/client/table.ts";
+import { TransactionCall, type TransactionClient } from "../keys/client/transactions.ts";
+import { Turns } from "../keys/client/transaction-turns.ts";
+import { watch, type WatchEvent, type WatchOptions } from "../watch/client/watch.ts";
 import type { KeyEntry } from "../protocol/results.ts";
 
 /** Options of a client of the store. */

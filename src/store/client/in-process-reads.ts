@@ -28,17 +28,22 @@ import type {
   RunQuery,
 } from "../protocol/shared-memory.ts";
 import { withoutContext } from "../protocol/shared-memory.ts";
-import { MAX_ARGUMENTS, type CallOutcome } from "../protocol/module-calls.ts";
-import { mayAnswer, RELEASE_KEY, type ReleaseRecord } from "../protocol/releases.ts";
-import { keyIn, tablesIn, type Module, type QueryTable } from "../protocol/define-module.ts";
+import { MAX_ARGUMENTS, type CallOutcome } from "../modules/protocol/module-calls.ts";
+import { mayAnswer, RELEASE_KEY, type ReleaseRecord } from "../releases/protocol.ts";
+import {
+  keyIn,
+  tablesIn,
+  type Module,
+  type QueryTable,
+} from "../modules/protocol/define-module.ts";
 import { fromStored, isKey, lengthOf, toStored, type StoredValue } from "../protocol/values.ts";
 import { withLifetime, type Convert, type GetResult, type StoreCalls } from "./calls.ts";
 import { partsOf, type Client } from "./client.ts";
 import { loopOf } from "./event-loop.ts";
-import type { ModuleCall, Shortcuts } from "./modules.ts";
+import type { ModuleCall, Shortcuts } from "../modules/client/modules.ts";
 import { OwnMember, type Found } from "./own-member.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
-import { readRow, type RowType } from "../protocol/rows.ts";
+import { readRow, type RowType } from "../modules/protocol/rows.ts";
 
 /** A query with longer arguments runs on a member, because it could exceed the members' limits. */
 const MAX_ARGUMENTS_LENGTH = 4096;

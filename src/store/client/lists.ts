@@ -3,12 +3,12 @@
 import { checkOptions, integer, readRules } from "../../raft/util/check-options.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { compareText } from "../../raft/codec/text.ts";
-import type { QueueSettings, QueueReport, SubscriptionInfo } from "../protocol/jobs.ts";
-import type { LeaseInfo } from "../protocol/leases.ts";
-import { nameRule, type LockEntry, type RequestId } from "../protocol/locks.ts";
-import type { ScheduleStatus, SkipReason } from "../protocol/schedules.ts";
+import type { QueueSettings, QueueReport, SubscriptionInfo } from "../jobs/protocol/jobs.ts";
+import type { LeaseInfo } from "../leases/protocol.ts";
+import { nameRule, type LockEntry, type RequestId } from "../locks/protocol.ts";
+import type { ScheduleStatus, SkipReason } from "../jobs/protocol/schedules.ts";
 import type { StoreCalls } from "./calls.ts";
-import { dateOf } from "./jobs/lookups.ts";
+import { dateOf } from "../jobs/client/lookups.ts";
 
 /** Options for a list. A long list is read in parts, at different moments. `timeoutMs` limits each part. */
 export interface ListOptions extends ReadOptions {

@@ -4,11 +4,15 @@
  */
 
 import type { StoreCommand } from "../protocol/commands.ts";
-import { isJobOperation, traceRule, type EnqueueOperation } from "../protocol/job-operations.ts";
-import type { ClaimedJob, EndResult, JobEnd } from "../protocol/jobs.ts";
-import type { NewEntry, SignalEntry } from "../protocol/journals.ts";
+import {
+  isJobOperation,
+  traceRule,
+  type EnqueueOperation,
+} from "../jobs/protocol/job-operations.ts";
+import type { ClaimedJob, EndResult, JobEnd } from "../jobs/protocol/jobs.ts";
+import type { NewEntry, SignalEntry } from "../jobs/protocol/journals.ts";
 import type { MachineQuery } from "../protocol/queries.ts";
-import type { TransactionOperation } from "../protocol/transactions.ts";
+import type { TransactionOperation } from "../keys/protocol/transactions.ts";
 
 export type Request = StoreCommand | MachineQuery;
 

@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import type { MemberInfo } from "../../replicate/member/member-info.ts";
-import type { WorkerRelease } from "../protocol/releases.ts";
+import type { WorkerRelease } from "../releases/protocol.ts";
 import type { Settings } from "./options.ts";
 
 /** Describes a running member of the store. */

@@ -4,8 +4,8 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { fittedCache } from "../../raft/util/platform.ts";
 import { LevelHost } from "../../tables/leveldb/level-host.ts";
-import { errorsIn } from "../client/jobs/unhandled-rejections.ts";
-import { CallerQueries } from "../member/modules/caller-queries.ts";
+import { errorsIn } from "../jobs/client/unhandled-rejections.ts";
+import { CallerQueries } from "../modules/member/caller-queries.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import type { MirrorLink, OwnQueries } from "../protocol/shared-memory.ts";
 

@@ -7,7 +7,7 @@ import { isDeepStrictEqual } from "node:util";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Client } from "../client/client.ts";
 import type { InProcessReads } from "../client/in-process-reads.ts";
-import type { Module } from "../protocol/define-module.ts";
+import type { Module } from "../modules/protocol/define-module.ts";
 import { withOptions } from "../../raft/util/check-options.ts";
 import type { EmbedOptions, Settings } from "./options.ts";
 import type { Supervisor } from "./supervisor.ts";

@@ -26,23 +26,23 @@ import { STORE_BOUNDS, type StoreBounds } from "../protocol/bounds.ts";
 import { StoreMachine, type StoreQuery } from "./state-machine.ts";
 import { callsIn, canWait, encodeCommand, FORMAT_VERSION, resultAt } from "../protocol/commands.ts";
 import type { StoreResult } from "../protocol/commands.ts";
-import { AGAIN } from "../protocol/module-calls.ts";
-import { moduleRule, type Module } from "../protocol/define-module.ts";
+import { AGAIN } from "../modules/protocol/module-calls.ts";
+import { moduleRule, type Module } from "../modules/protocol/define-module.ts";
 import { unpackQuery } from "../protocol/queries.ts";
-import { TOUCHES_TOO_MUCH } from "../protocol/transactions.ts";
-import { Broadcasts, notLeading } from "./broadcasts.ts";
+import { TOUCHES_TOO_MUCH } from "../keys/protocol/transactions.ts";
+import { Broadcasts, notLeading } from "../watch/member/broadcasts.ts";
 import { storeRights } from "./command-roles.ts";
-import { CallCounts } from "./modules/call-counts.ts";
-import { CommandRunner } from "./modules/command-runner.ts";
-import { IndexSteps } from "./releases/index-steps.ts";
-import type { CheckQuery, Runner } from "./modules/context.ts";
-import { queryFor, QueryRunner } from "./modules/query-runner.ts";
-import { runWithTimeLimit, TimeLimit, type RunCommands } from "./modules/time-limit.ts";
-import { MirrorSource } from "./mirror-source.ts";
+import { CallCounts } from "../modules/member/call-counts.ts";
+import { CommandRunner } from "../modules/member/command-runner.ts";
+import { IndexSteps } from "../releases/member/index-steps.ts";
+import type { CheckQuery, Runner } from "../modules/member/context.ts";
+import { queryFor, QueryRunner } from "../modules/member/query-runner.ts";
+import { runWithTimeLimit, TimeLimit, type RunCommands } from "../modules/member/time-limit.ts";
+import { MirrorSource } from "../modules/member/mirror-source.ts";
 import { describeFormat } from "./raise-format-version.ts";
-import { OwnRelease } from "./releases/own-release.ts";
-import { Rollout } from "./releases/rollout.ts";
-import { MigrationSteps } from "./releases/migration-steps.ts";
+import { OwnRelease } from "../releases/member/own-release.ts";
+import { Rollout } from "../releases/member/rollout.ts";
+import { MigrationSteps } from "../releases/member/migration-steps.ts";
 
 /** Options for `kvStore`. */
 export interface StoreOptions extends ServerOptions {

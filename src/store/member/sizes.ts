@@ -1,11 +1,11 @@
 /** Measures tables, indexes and queues. Commands are applied meanwhile, so the numbers belong to no single log index. */
 
 import { sumOf, type Size } from "../state/measure.ts";
-import { labelOf } from "../protocol/indexes.ts";
+import { labelOf } from "../modules/protocol/indexes.ts";
 import type { SizeInfo } from "../protocol/queries.ts";
-import { tableName } from "../protocol/releases.ts";
+import { tableName } from "../releases/protocol.ts";
 import { endOfPrefix, prefixIn } from "../protocol/values.ts";
-import { backlogOf, type Job } from "../state/jobs/records.ts";
+import { backlogOf, type Job } from "../jobs/state/records.ts";
 import type { StoreState } from "../state/store.ts";
 
 /** Measures the declared tables, the keys with the `given` prefixes, all other keys, and the indexes. */

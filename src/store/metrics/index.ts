@@ -1,8 +1,8 @@
 /** The metrics and the events that the store adds to those of Raft. */
 
 import { Metric, Metrics as RaftMetrics, onEvent } from "../../raft/util/metrics.ts";
-import type { JobEvent } from "../client/jobs/attempt.ts";
-import { invalidRows } from "../protocol/rows.ts";
+import type { JobEvent } from "../jobs/client/attempt.ts";
+import { invalidRows } from "../modules/protocol/rows.ts";
 
 export { queueMetrics, twoPhaseMetrics } from "./queues-and-two-phase.ts";
 export { onEvent } from "../../raft/util/metrics.ts";

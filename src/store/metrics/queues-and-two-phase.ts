@@ -1,12 +1,12 @@
 /** The metrics of queues and of two-phase commit, which are not made from events, but read from the store. */
 
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
-import type { QueueReport } from "../protocol/jobs.ts";
+import type { QueueReport } from "../jobs/protocol/jobs.ts";
 import type { RaftNode } from "../../raft/node/node.ts";
 import { Metric } from "../../raft/util/metrics.ts";
 import type { StoreCalls } from "../client/calls.ts";
-import { readDecided } from "../two-phase/records.ts";
-import type { RangeQuery } from "../protocol/keys.ts";
+import { readDecided } from "../../integrations/two-phase/records.ts";
+import type { RangeQuery } from "../keys/protocol/keys.ts";
 import type { GetAnswer, RangeAnswer } from "../protocol/results.ts";
 import { lengthOf } from "../protocol/values.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";

@@ -1,7 +1,7 @@
 /** The metrics of releases, migrations and indexes, which the leader reads from the store. */
 
 import type { RaftNode } from "../../raft/node/node.ts";
-import { labelOf } from "../protocol/indexes.ts";
+import { labelOf } from "../modules/protocol/indexes.ts";
 import type { AnswerTo, MachineQuery } from "../protocol/queries.ts";
 import { Metric } from "../../raft/util/metrics.ts";
 

@@ -7,16 +7,20 @@ import type { LogIndex } from "../../core/types.ts";
 import { rejection } from "../../raft/errors.ts";
 import { arrayOf, pack, ruleOf, unpack, variants, type Variant } from "../../raft/codec/rules.ts";
 import type { CallCount } from "./events.ts";
-import { broadcastQueries, type BroadcastsAnswer } from "./broadcasts.ts";
-import { changeQueries, type ChangesAnswer } from "./changes.ts";
-import { indexQueries, type AnswerOfIndexes } from "./indexes.ts";
-import { queueRule } from "./job-operations.ts";
-import { jobQueries, type AnswerOfJobs } from "./jobs.ts";
-import { keyQueries } from "./keys.ts";
-import { leaseQueries, type AnswerOfLeases } from "./leases.ts";
-import { lockQueries, type AnswerOfLocks } from "./locks.ts";
-import { moduleQueries, type CallAnswer } from "./module-calls.ts";
-import { releaseQueries, type AnswerOfMigrations, type AnswerOfReleases } from "./releases.ts";
+import { broadcastQueries, type BroadcastsAnswer } from "../watch/protocol/broadcasts.ts";
+import { changeQueries, type ChangesAnswer } from "../watch/protocol/changes.ts";
+import { indexQueries, type AnswerOfIndexes } from "../modules/protocol/indexes.ts";
+import { queueRule } from "../jobs/protocol/job-operations.ts";
+import { jobQueries, type AnswerOfJobs } from "../jobs/protocol/jobs.ts";
+import { keyQueries } from "../keys/protocol/keys.ts";
+import { leaseQueries, type AnswerOfLeases } from "../leases/protocol.ts";
+import { lockQueries, type AnswerOfLocks } from "../locks/protocol.ts";
+import { moduleQueries, type CallAnswer } from "../modules/protocol/module-calls.ts";
+import {
+  releaseQueries,
+  type AnswerOfMigrations,
+  type AnswerOfReleases,
+} from "../releases/protocol.ts";
 import type { KeyAnswer } from "./results.ts";
 import { copyOf, keyFrom, type StoredValue } from "./values.ts";
 

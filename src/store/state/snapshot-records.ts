@@ -4,7 +4,7 @@ import { decode } from "../../raft/codec/msgpack.ts";
 import { recordsInSnapshot } from "../../tables/records.ts";
 import { STORE_MIGRATIONS } from "../../migrations/store/records.ts";
 import { FORMAT_VERSION } from "../protocol/commands.ts";
-import type { ReleaseRecord } from "../protocol/releases.ts";
+import type { ReleaseRecord } from "../releases/protocol.ts";
 import { RaftError } from "../../raft/errors.ts";
 
 /** A function that returns the chunks of a snapshot. Each call starts again at the first chunk. */

@@ -7,8 +7,8 @@ import { syncBuiltinESMExports } from "node:module";
 import { isDeepStrictEqual } from "node:util";
 import { rejection } from "../../raft/errors.ts";
 import { Wait } from "../../raft/interfaces/waiting.ts";
-import type { CheckQuery } from "../member/modules/context.ts";
-import { thrown } from "../member/modules/outcomes.ts";
+import type { CheckQuery } from "../modules/member/context.ts";
+import { thrown } from "../modules/member/outcomes.ts";
 
 /** The second run of a query is 400 days, an hour, a minute and a second later, so that each part of the date differs. */
 const LATER_MS = 400 * 86_400_000 + 3_661_001;

@@ -7,12 +7,12 @@ import { codeOf, rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { storeCalls, type StoreCalls } from "../client/calls.ts";
 import { Client } from "../client/client.ts";
-import { ClientLeases, type GrantLeaseOptions, type Lease } from "../client/leases.ts";
+import { ClientLeases, type GrantLeaseOptions, type Lease } from "../leases/client/leases.ts";
 import { STORE_NAME, type StoreCommand } from "../protocol/commands.ts";
-import { leaseTtlRule, MAX_LEASE_TTL_MS } from "../protocol/leases.ts";
+import { leaseTtlRule, MAX_LEASE_TTL_MS } from "../leases/protocol.ts";
 import type { MachineAnswer, MachineQuery } from "../protocol/queries.ts";
-import type { Module } from "../protocol/define-module.ts";
-import { runWithTimeLimit, type RunCommands } from "../member/modules/time-limit.ts";
+import type { Module } from "../modules/protocol/define-module.ts";
+import { runWithTimeLimit, type RunCommands } from "../modules/member/time-limit.ts";
 import type { StoreOptions } from "../member/kv-store.ts";
 import {
   anything,

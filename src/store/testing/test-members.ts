@@ -5,17 +5,17 @@ import { RaftError } from "../../raft/errors.ts";
 import type { Announcer, ExtendedMachine } from "../../raft/interfaces/extension.ts";
 import type { StateTable, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
 import { Deadlines } from "../state/deadlines.ts";
-import type { Index } from "../state/indexes.ts";
-import type { ScheduleStatus } from "../protocol/schedules.ts";
+import type { Index } from "../modules/state/indexes.ts";
+import type { ScheduleStatus } from "../jobs/protocol/schedules.ts";
 import { kvStore, type StoreOptions } from "../member/kv-store.ts";
-import { SECOND_RUN_AFTER_MS } from "../member/releases/check.ts";
+import { SECOND_RUN_AFTER_MS } from "../releases/member/check.ts";
 import { RaftNode } from "../../raft/node/node.ts";
 import { MemoryDisk, memoryStorage } from "../../raft/storage/memory.ts";
 import { memoryTables } from "../../tables/memory.ts";
 import { MemoryNetwork } from "../../raft/transport/memory.ts";
 import { TestClock, type TestLoop } from "./test-clock.ts";
-import type { Pass } from "../state/releases.ts";
-import type { ReleaseRecord } from "../protocol/releases.ts";
+import type { Pass } from "../releases/state.ts";
+import type { ReleaseRecord } from "../releases/protocol.ts";
 
 export const MEMBERS: readonly { readonly id: string; readonly address: string }[] = [1, 2, 3].map(
   (number) => ({ id: `n${number}`, address: `n${number}:7000` }),

@@ -9,20 +9,20 @@ import type { Backup } from "../../raft/interfaces/state-machine.ts";
 import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
 import { PRIVATE_FILE } from "../../raft/util/folders.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
-import type { JobContent } from "../../store/protocol/jobs.ts";
+import type { JobContent } from "../../store/jobs/protocol/jobs.ts";
 import { dataIn, textOf } from "../../store/protocol/plain-data.ts";
 import { fromStored, valueToJson } from "../../store/protocol/values.ts";
-import type { Letter } from "../../store/state/jobs/dead-letters.ts";
-import { isReplaced, keyOfJob, type Job } from "../../store/state/jobs/records.ts";
-import type { Schedule } from "../../store/state/jobs/schedules.ts";
-import type { KeyExpiry } from "../../store/state/keys.ts";
+import type { Letter } from "../../store/jobs/state/dead-letters.ts";
+import { isReplaced, keyOfJob, type Job } from "../../store/jobs/state/records.ts";
+import type { Schedule } from "../../store/jobs/state/schedules.ts";
+import type { KeyExpiry } from "../../store/keys/state/keys.ts";
 import type { LinkedList } from "../../store/state/linked-records.ts";
 import { plainCodec, versionedValueCodec } from "../../store/state/record-codecs.ts";
 import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
 import type { Overview, Snapshot } from "../../store/state/snapshot-records.ts";
 import { EXPORT_FORMAT, OWN_KEYS, type ExportCounts } from "./lines.ts";
-import { lastPassed } from "../../store/protocol/rows.ts";
-import type { ReleaseRecord } from "../../store/protocol/releases.ts";
+import { lastPassed } from "../../store/modules/protocol/rows.ts";
+import type { ReleaseRecord } from "../../store/releases/protocol.ts";
 
 /** Options for `exportBackup`. */
 export interface ExportOptions {

@@ -3,9 +3,9 @@
 import { rejection } from "../../raft/errors.ts";
 import { format } from "../../raft/util/check-options.ts";
 import type { Client } from "../../store/client/client.ts";
-import { MAX_FIELD_LENGTH } from "../../store/protocol/indexes.ts";
+import { MAX_FIELD_LENGTH } from "../../store/modules/protocol/indexes.ts";
 import { toStored } from "../../store/protocol/values.ts";
-import { movesOf, TOO_LONG, type Move } from "../../store/state/indexes.ts";
+import { movesOf, TOO_LONG, type Move } from "../../store/modules/state/indexes.ts";
 import type { Line } from "./lines.ts";
 
 /**

@@ -20,21 +20,21 @@ import {
   scheduleRules,
   setSchedule,
   storedScheduleRules,
-} from "../../store/client/jobs/schedules.ts";
-import type { ScheduleOptions } from "../../store/client/jobs/schedules.ts";
-import type { CollectedWrites, TransactionClient } from "../../store/client/transactions.ts";
+} from "../../store/jobs/client/schedules.ts";
+import type { ScheduleOptions } from "../../store/jobs/client/schedules.ts";
+import type { CollectedWrites, TransactionClient } from "../../store/keys/client/transactions.ts";
 import { encodeCommand } from "../../store/protocol/commands.ts";
-import { MAX_KEY_TTL_MS, migrationRule } from "../../store/protocol/keys.ts";
-import { enqueueOperation, type JobOptions } from "../../store/protocol/job-arguments.ts";
-import { MAX_TRANSACTION_ITEMS } from "../../store/protocol/transactions.ts";
+import { MAX_KEY_TTL_MS, migrationRule } from "../../store/keys/protocol/keys.ts";
+import { enqueueOperation, type JobOptions } from "../../store/jobs/protocol/job-arguments.ts";
+import { MAX_TRANSACTION_ITEMS } from "../../store/keys/protocol/transactions.ts";
 import { fromStored, keyFrom, prefixIn, toStored } from "../../store/protocol/values.ts";
-import { jobIdRule } from "../../store/protocol/job-operations.ts";
+import { jobIdRule } from "../../store/jobs/protocol/job-operations.ts";
 import { swapsIn } from "./import-conflicts.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
 import type { Line } from "./lines.ts";
-import { tablesIn, type Module } from "../../store/protocol/define-module.ts";
-import { inspectRow, lastMigrationOf, passedIfOld } from "../../store/protocol/rows.ts";
-import type { RowType } from "../../store/protocol/rows.ts";
+import { tablesIn, type Module } from "../../store/modules/protocol/define-module.ts";
+import { inspectRow, lastMigrationOf, passedIfOld } from "../../store/modules/protocol/rows.ts";
+import type { RowType } from "../../store/modules/protocol/rows.ts";
 
 /** Options for `importFile`. */
 export interface ImportOptions {

@@ -4,9 +4,9 @@ import { rejection } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";
-import { Check, describeFinding } from "../../store/member/releases/check.ts";
+import { Check, describeFinding } from "../../store/releases/member/check.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
-import type { Module } from "../../store/protocol/define-module.ts";
+import type { Module } from "../../store/modules/protocol/define-module.ts";
 import { versionedValueCodec } from "../../store/state/record-codecs.ts";
 import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
 

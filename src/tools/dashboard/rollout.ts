@@ -1,7 +1,7 @@
 /** Describes the releases, migrations and indexes of a cluster, for the page and for `quorate release`. */
 
 import type { CallOptions, Client, IndexInfo, MigrationInfo, ReleaseInfo } from "../../index.ts";
-import { describeIndex } from "../../store/protocol/indexes.ts";
+import { describeIndex } from "../../store/modules/protocol/indexes.ts";
 
 /** The result of `describeRollout`. */
 export interface RolloutInfo {
@@ -45,7 +45,7 @@ function aboutRelease({ id, isActive, changes, instances }: ReleaseInfo): string
   ];
 }
 
-/** Says how a release with these differences can become active. The rules are in `store/member/releases/plan.ts`. */
+/** Says how a release with these differences can become active. The rules are in `store/releases/member/plan.ts`. */
 function adviceOn(changes: readonly string[]): string {
   // The migrations of a table that only one of the releases has do not count.
   const relevant = changes.filter((each) => {

@@ -14,10 +14,10 @@ import {
 } from "../../index.ts";
 import { rejection } from "../../raft/errors.ts";
 import { partsOf } from "../../store/client/client.ts";
-import { clientIndex } from "../../store/client/table.ts";
-import { attempt } from "../../store/protocol/error-fields.ts";
-import type { IndexValue } from "../../store/protocol/index-types.ts";
-import { describeIndex } from "../../store/protocol/indexes.ts";
+import { clientIndex } from "../../store/keys/client/table.ts";
+import { attempt } from "../../store/modules/protocol/error-fields.ts";
+import type { IndexValue } from "../../store/modules/protocol/index-types.ts";
+import { describeIndex } from "../../store/modules/protocol/indexes.ts";
 import { isPlainObject } from "../../store/protocol/plain-data.ts";
 import { endOfPrefix } from "../../store/protocol/values.ts";
 import type { Answers, Row } from "./api.ts";

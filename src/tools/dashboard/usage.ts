@@ -4,7 +4,7 @@ import type { CallOptions, Client } from "../../index.ts";
 import { MemberClient } from "../../raft/client/index.ts";
 import type { CallCount } from "../../store/protocol/events.ts";
 import { partsOf } from "../../store/client/client.ts";
-import { nameRule } from "../../store/protocol/indexes.ts";
+import { nameRule } from "../../store/modules/protocol/indexes.ts";
 import { QUEUES_PER_QUERY, type AnswerTo, type SizeInfo } from "../../store/protocol/queries.ts";
 import type { Answers } from "./api.ts";
 import { borrowed } from "./collector.ts";

@@ -17,7 +17,7 @@ import {
   stamped,
 } from "../../../src/store/protocol/commands.ts";
 import type { CommandType, StoreCommand } from "../../../src/store/protocol/commands.ts";
-import { defineModule, table } from "../../../src/store/protocol/define-module.ts";
+import { defineModule, table } from "../../../src/store/modules/protocol/define-module.ts";
 import { queries, type MachineQuery } from "../../../src/store/protocol/queries.ts";
 import { encodeAsApplication, storeRights } from "../../../src/store/member/command-roles.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";

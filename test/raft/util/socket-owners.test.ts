@@ -8,7 +8,7 @@ import { networkInterfaces } from "node:os";
 import { afterEach, assert, describe, expect, onTestFinished, test } from "vitest";
 import { TcpClientLink } from "../../../src/raft/transport/tcp-client.ts";
 import { askKernel, ownUserCheck, searchTables } from "../../../src/raft/util/socket-owners.ts";
-import { Caller, start } from "../../store/http/support.ts";
+import { Caller, start } from "../../integrations/http/support.ts";
 import { closeAll, TestNode } from "../transport/fixtures.ts";
 
 afterEach(closeAll);
@@ -78,7 +78,9 @@ describe.each([
       expect(check(socket)).toBeUndefined();
 
       await once(caller.destroy(), "close");
-      expect(check(socket)).toBe("the caller has already closed its socket, or its user is unknown");
+      expect(check(socket)).toBe(
+        "the caller has already closed its socket, or its user is unknown",
+      );
     },
   );
 

@@ -4,8 +4,8 @@
 import { expect, test } from "vitest";
 import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
 import type { StoreEnd, SimulateStoreOptions } from "../../../sim/simulate/index.ts";
-import type { Job } from "../../../src/store/client/jobs/attempt.ts";
-import { workflow } from "../../../src/store/client/jobs/workflow.ts";
+import type { Job } from "../../../src/store/jobs/client/attempt.ts";
+import { workflow } from "../../../src/store/jobs/client/workflow.ts";
 
 interface Order {
   readonly order: number;

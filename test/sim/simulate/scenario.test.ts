@@ -3,7 +3,7 @@ import { z } from "zod";
 import { scenario, simulate } from "../../../sim/simulate/index.ts";
 import type { ScenarioCluster, SimulationError } from "../../../sim/simulate/index.ts";
 import { defineState, Refusal, type RaftError } from "../../../src/raft/index.ts";
-import { defineModule } from "../../../src/store/protocol/define-module.ts";
+import { defineModule } from "../../../src/store/modules/protocol/define-module.ts";
 import { Journal } from "../../support/journal.ts";
 
 const sum = {

@@ -4,7 +4,7 @@
 import { expect, test } from "vitest";
 import { simulate } from "../../../sim/simulate/index.ts";
 import type { SimulatedProcess, SimulateStoreOptions } from "../../../sim/simulate/index.ts";
-import { workflow, type Flow } from "../../../src/store/client/jobs/workflow.ts";
+import { workflow, type Flow } from "../../../src/store/jobs/client/workflow.ts";
 
 type Main = (flow: Flow, process: SimulatedProcess<string[]>) => unknown;
 

@@ -12,7 +12,7 @@ import {
   type StoreCommand,
   encodeBatch,
 } from "../../../src/store/protocol/commands.ts";
-import { MAX_WAITING } from "../../../src/store/protocol/job-operations.ts";
+import { MAX_WAITING } from "../../../src/store/jobs/protocol/job-operations.ts";
 import { encodeSessionCommand } from "../../../src/raft/codec/sessions.ts";
 import { failure, outcome, setUp, type Setup } from "../support/client.ts";
 import { TestStore } from "../support/test-store.ts";

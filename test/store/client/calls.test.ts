@@ -3,7 +3,7 @@
 import { hostname } from "node:os";
 import { expect, test } from "vitest";
 import { defineModule, table } from "../../../src/index.ts";
-import { transactionFrom } from "../../../src/store/client/keys.ts";
+import { transactionFrom } from "../../../src/store/keys/client/keys.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import type { ClientLink } from "../../../src/raft/interfaces/transport.ts";
 import { Client } from "../../../src/store/client/client.ts";

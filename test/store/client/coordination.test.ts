@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import { Client } from "../../../src/store/client/client.ts";
-import type { HeldLock } from "../../../src/store/client/locks.ts";
+import type { HeldLock } from "../../../src/store/locks/client/locks.ts";
 import { onAbort } from "../../../src/raft/util/scope.ts";
 import { World } from "../support/world.ts";
 

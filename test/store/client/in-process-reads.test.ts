@@ -11,7 +11,7 @@ import { serveOwnClient } from "../../../src/store/member/own-client.ts";
 import { Board, BOARD_BYTES, MAX_OWN_LENGTH } from "../../../src/store/protocol/shared-memory.ts";
 import type { Port } from "../../../src/store/protocol/shared-memory.ts";
 import { keysWrittenBy } from "../../../src/store/protocol/commands.ts";
-import { defineModule, table } from "../../../src/store/protocol/define-module.ts";
+import { defineModule, table } from "../../../src/store/modules/protocol/define-module.ts";
 import { newBilling, oldBilling } from "../support/billing.ts";
 import { TestStore } from "../support/test-store.ts";
 import { World } from "../support/world.ts";

@@ -4,7 +4,7 @@
 import { afterEach, expect, test, vi } from "vitest";
 import { defineModule, table, type Client } from "../../../src/index.ts";
 import { loopOf } from "../../../src/store/client/event-loop.ts";
-import { httpHandler } from "../../../src/store/http/index.ts";
+import { httpHandler } from "../../../src/integrations/http/index.ts";
 import {
   CLIENTS,
   COST_MS,

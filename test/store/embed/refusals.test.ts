@@ -3,7 +3,7 @@
 
 import { expect, onTestFinished, test } from "vitest";
 import { connect, isRefusal } from "../../../src/index.ts";
-import { serveHttp } from "../../../src/store/http/index.ts";
+import { serveHttp } from "../../../src/integrations/http/index.ts";
 import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 import { start, threeMembers } from "./members.ts";
 import { refusing } from "./refusing.ts";

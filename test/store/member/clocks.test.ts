@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import { Client } from "../../../src/store/client/client.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
-import { defineModule, table } from "../../../src/store/protocol/define-module.ts";
+import { defineModule, table } from "../../../src/store/modules/protocol/define-module.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { Cluster, type JournalOptions } from "../../support/cluster.ts";
 import { WallTime } from "../../../src/store/state/wall-time.ts";

@@ -2,7 +2,7 @@
 
 import { expect, test } from "vitest";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
-import type { LockQuery, RequestId } from "../../../src/store/protocol/locks.ts";
+import type { LockQuery, RequestId } from "../../../src/store/locks/protocol.ts";
 import { answerOf } from "../../support/waits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { TestStore } from "../support/test-store.ts";

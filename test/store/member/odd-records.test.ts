@@ -4,12 +4,12 @@ import * as fc from "fast-check";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { Client } from "../../../src/store/client/client.ts";
 import { valueFromJson, valueToJson } from "../../../src/index.ts";
-import { Cron } from "../../../src/store/protocol/cron.ts";
+import { Cron } from "../../../src/store/jobs/protocol/cron.ts";
 import { dataIn, isDataText } from "../../../src/store/protocol/plain-data.ts";
 import { failure, outcome, setUp } from "../support/client.ts";
 import { entryOf, nested, ODD_TEXTS } from "../support/odd-texts.ts";
 import { WorkerWorld } from "../support/workers.ts";
-import { loggerFor } from "../two-phase/shop.ts";
+import { loggerFor } from "../../integrations/two-phase/shop.ts";
 
 describe.each(ODD_TEXTS)("store rule 105: a stored text that %s", (_, json) => {
   test("the checks for new texts refuse it", () => {

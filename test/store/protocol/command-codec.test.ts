@@ -13,7 +13,7 @@ import {
   type StoreCommand,
 } from "../../../src/store/protocol/commands.ts";
 import { command as declared, commandIn } from "../../../src/store/protocol/declarations.ts";
-import { keyOperations } from "../../../src/store/protocol/keys.ts";
+import { keyOperations } from "../../../src/store/keys/protocol/keys.ts";
 import { MAX_DEPTH } from "../../../src/raft/codec/msgpack-reader.ts";
 import type { Rule } from "../../../src/raft/util/check-options.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";

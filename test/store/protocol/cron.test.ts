@@ -3,7 +3,7 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { RaftError } from "../../../src/raft/errors.ts";
-import { Cron } from "../../../src/store/protocol/cron.ts";
+import { Cron } from "../../../src/store/jobs/protocol/cron.ts";
 
 const MINUTE = 60_000;
 const DAY = 24 * 60 * MINUTE;

@@ -6,14 +6,14 @@ import * as v from "valibot";
 import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 import { defineModule, table, type StandardSchema } from "../../../src/index.ts";
-import { parkingFor } from "../../../src/store/client/jobs/attempt.ts";
+import { parkingFor } from "../../../src/store/jobs/client/attempt.ts";
 import {
   inspectRow,
   INVALID_ROW_ADVICE,
   parserOf,
   readRow,
   rowToStore,
-} from "../../../src/store/protocol/rows.ts";
+} from "../../../src/store/modules/protocol/rows.ts";
 import { fromStored, toStored } from "../../../src/store/protocol/values.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 

@@ -8,14 +8,14 @@ import { HeldState } from "../../../src/replicate/definition/held-state.ts";
 import { copyOf, fromText, toText } from "../../../src/raft/codec/values.ts";
 import { decodeResult, encodeResult } from "../../../src/raft/protocol/encoded-result.ts";
 import { decodeRequests } from "../../../src/raft/protocol/requests.ts";
-import { data, jsonIn } from "../../../src/store/http/shapes.ts";
-import { errorWith } from "../../../src/store/protocol/error-fields.ts";
+import { data, jsonIn } from "../../../src/integrations/http/shapes.ts";
+import { errorWith } from "../../../src/store/modules/protocol/error-fields.ts";
 import {
   bare,
   Comparison,
   snapshotOf,
   withHidden,
-} from "../../../src/store/protocol/hidden-fields.ts";
+} from "../../../src/store/modules/protocol/hidden-fields.ts";
 import { plainCopyOf, plainFrom, typedFrom } from "../../../src/store/protocol/plain-data.ts";
 import { fromStored, toStored, valueToJson } from "../../../src/store/protocol/values.ts";
 import type { PlainValue } from "../../../src/store/protocol/values.ts";

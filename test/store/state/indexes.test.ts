@@ -4,13 +4,13 @@
 import * as fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { memoryTables } from "../../../src/tables/memory.ts";
-import { clientIndex } from "../../../src/store/client/table.ts";
+import { clientIndex } from "../../../src/store/keys/client/table.ts";
 import type { StoreCalls } from "../../../src/store/client/calls.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import { adviceFor, type StoreCommand } from "../../../src/store/protocol/commands.ts";
-import type { IndexRanges, IndexValue } from "../../../src/store/protocol/index-types.ts";
-import { partOf, type IndexDeclaration } from "../../../src/store/protocol/indexes.ts";
+import type { IndexRanges, IndexValue } from "../../../src/store/modules/protocol/index-types.ts";
+import { partOf, type IndexDeclaration } from "../../../src/store/modules/protocol/indexes.ts";
 import { machineQueryFrom } from "../../../src/store/protocol/queries.ts";
 import { toStored } from "../../../src/store/protocol/values.ts";
 import { TestStore } from "../support/test-store.ts";

@@ -3,14 +3,14 @@ import { Wait } from "../../../src/raft/interfaces/waiting.ts";
 import { rejection } from "../../../src/raft/errors.ts";
 import type { StateTable } from "../../../src/raft/interfaces/tables.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
-import { IndexSteps } from "../../../src/store/member/releases/index-steps.ts";
-import { OwnRelease } from "../../../src/store/member/releases/own-release.ts";
-import { Rollout } from "../../../src/store/member/releases/rollout.ts";
+import { IndexSteps } from "../../../src/store/releases/member/index-steps.ts";
+import { OwnRelease } from "../../../src/store/releases/member/own-release.ts";
+import { Rollout } from "../../../src/store/releases/member/rollout.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import type { StoreQuery } from "../../../src/store/member/state-machine.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { StoreCommand } from "../../../src/store/protocol/commands.ts";
-import { readOf } from "../../../src/store/protocol/module-calls.ts";
+import { readOf } from "../../../src/store/modules/protocol/module-calls.ts";
 import { toStored } from "../../../src/store/protocol/values.ts";
 import { QueueStore, recordOf } from "../support/queue-store.ts";
 

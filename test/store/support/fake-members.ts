@@ -10,13 +10,21 @@ import { RaftError, rejection, type RaftErrorCode } from "../../../src/raft/erro
 import type { Timer } from "../../../src/raft/interfaces/clock.ts";
 import type { Answered } from "../../../src/raft/interfaces/results.ts";
 import { Tracing, type StoreCalls } from "../../../src/store/client/calls.ts";
-import { Election } from "../../../src/store/client/election.ts";
-import { ClientLeases } from "../../../src/store/client/leases.ts";
-import { Lock, lockFrom, LockRequests, semaphoreFrom } from "../../../src/store/client/locks.ts";
-import type { LockOptions } from "../../../src/store/client/locks.ts";
-import { register } from "../../../src/store/client/service-registry.ts";
-import type { Registration, RegisterOptions } from "../../../src/store/client/service-registry.ts";
-import type { WatchEvent } from "../../../src/store/client/watch.ts";
+import { Election } from "../../../src/store/locks/client/election.ts";
+import { ClientLeases } from "../../../src/store/leases/client/leases.ts";
+import {
+  Lock,
+  lockFrom,
+  LockRequests,
+  semaphoreFrom,
+} from "../../../src/store/locks/client/locks.ts";
+import type { LockOptions } from "../../../src/store/locks/client/locks.ts";
+import { register } from "../../../src/store/leases/client/service-registry.ts";
+import type {
+  Registration,
+  RegisterOptions,
+} from "../../../src/store/leases/client/service-registry.ts";
+import type { WatchEvent } from "../../../src/store/watch/client/watch.ts";
 import { STORE_BOUNDS } from "../../../src/store/protocol/bounds.ts";
 import type { Moment } from "../../../src/store/state/moment.ts";
 import { encodeCommand, type CommandType } from "../../../src/store/protocol/commands.ts";

@@ -1,6 +1,6 @@
 /** A participant for two-phase commit in memory, whose calls a test can delay or fail. */
 
-import type { TwoPhaseParticipant } from "../../../src/store/two-phase/index.ts";
+import type { TwoPhaseParticipant } from "../../../src/integrations/two-phase/index.ts";
 
 type Method = "prepare" | "commit" | "abort" | "prepared";
 

@@ -4,8 +4,12 @@ import assert from "node:assert/strict";
 import * as fc from "fast-check";
 import type { StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 import type { RangeAnswer } from "../../../src/store/protocol/results.ts";
-import type { Expectation, KeyOperation, RangeQuery } from "../../../src/store/protocol/keys.ts";
-import type { TransactionCommand } from "../../../src/store/protocol/transactions.ts";
+import type {
+  Expectation,
+  KeyOperation,
+  RangeQuery,
+} from "../../../src/store/keys/protocol/keys.ts";
+import type { TransactionCommand } from "../../../src/store/keys/protocol/transactions.ts";
 import { toStored, type StoredValue } from "../../../src/store/protocol/values.ts";
 
 const key: fc.Arbitrary<string> = fc.constantFrom("a", "b", "c", "ä", "😀", "zz", "\uffff");

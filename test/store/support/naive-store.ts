@@ -2,7 +2,11 @@
 
 import type { Moment } from "../../../src/store/state/moment.ts";
 import type { StoreResult } from "../../../src/store/protocol/commands.ts";
-import type { Expectation, KeyOperation, RangeQuery } from "../../../src/store/protocol/keys.ts";
+import type {
+  Expectation,
+  KeyOperation,
+  RangeQuery,
+} from "../../../src/store/keys/protocol/keys.ts";
 import type {
   KeyAnswer,
   KeyOperationResult,

@@ -4,7 +4,7 @@ import type { Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Tables } from "../../../src/raft/interfaces/tables.ts";
 import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import type { StoreResult } from "../../../src/store/protocol/commands.ts";
-import type { EnqueueOperation } from "../../../src/store/protocol/job-operations.ts";
+import type { EnqueueOperation } from "../../../src/store/jobs/protocol/job-operations.ts";
 import {
   DEFAULT_SETTINGS,
   type AnswerOfJobs,
@@ -16,9 +16,9 @@ import {
   type QueueSettings,
   type QueueReport,
   type WorkerId,
-} from "../../../src/store/protocol/jobs.ts";
+} from "../../../src/store/jobs/protocol/jobs.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../../../src/store/protocol/bounds.ts";
-import { unpackNews } from "../../../src/store/protocol/packed-claims.ts";
+import { unpackNews } from "../../../src/store/jobs/protocol/packed-claims.ts";
 import { answerOf, withoutWait } from "../../support/waits.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 import { TestStore } from "./test-store.ts";

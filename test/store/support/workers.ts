@@ -1,11 +1,11 @@
 /** Workers of several clients, whose members have no network. */
 
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
-import type { JobHandler, JobEvent } from "../../../src/store/client/jobs/attempt.ts";
-import { JobIds } from "../../../src/store/protocol/job-arguments.ts";
-import { Worker, type WorkerSettings } from "../../../src/store/client/jobs/worker.ts";
-import { DEFAULT_SETTINGS } from "../../../src/store/protocol/jobs.ts";
-import type { JobEnd, QueueSettings } from "../../../src/store/protocol/jobs.ts";
+import type { JobHandler, JobEvent } from "../../../src/store/jobs/client/attempt.ts";
+import { JobIds } from "../../../src/store/jobs/protocol/job-arguments.ts";
+import { Worker, type WorkerSettings } from "../../../src/store/jobs/client/worker.ts";
+import { DEFAULT_SETTINGS } from "../../../src/store/jobs/protocol/jobs.ts";
+import type { JobEnd, QueueSettings } from "../../../src/store/jobs/protocol/jobs.ts";
 import type { StoredValue } from "../../../src/store/protocol/values.ts";
 import { seededRandom } from "../../support/random.ts";
 import { answerOf } from "../../support/waits.ts";

@@ -8,7 +8,7 @@ import { setImmediate } from "node:timers/promises";
 import { Keyv } from "keyv";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/index.ts";
-import { keyvStore, rateLimitStore } from "../../../src/store/adapters/index.ts";
+import { keyvStore, rateLimitStore } from "../../../src/integrations/adapters/index.ts";
 import {
   chats,
   Gate,
@@ -17,7 +17,7 @@ import {
   SESSION_APPS,
   untilEnd,
   type Chat,
-} from "../../store/adapters/support.ts";
+} from "../../integrations/adapters/support.ts";
 import { application } from "../../store/embed/application.ts";
 import { start, threeMembers } from "../../store/embed/members.ts";
 

@@ -1,7 +1,7 @@
 /** Commands and sequences of requests that need much memory. */
 
 import { encodeCommand, type StoreCommand } from "../../../src/store/protocol/commands.ts";
-import type { TransactionOperation } from "../../../src/store/protocol/transactions.ts";
+import type { TransactionOperation } from "../../../src/store/keys/protocol/transactions.ts";
 import { flatList, nestedArrays, putOf, withField } from "../../store/support/odd-commands.ts";
 import { forEach, long, MIB, proposal, times, type Clients } from "./small-heap.ts";
 

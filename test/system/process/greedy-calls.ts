@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { encodeCommand } from "../../../src/store/protocol/commands.ts";
 import type { StoreCommand, StoreResult } from "../../../src/store/protocol/commands.ts";
-import type { CallAnswer } from "../../../src/store/protocol/module-calls.ts";
+import type { CallAnswer } from "../../../src/store/modules/protocol/module-calls.ts";
 import { proposal, times, type Clients } from "./small-heap.ts";
 
 export const target = (name: string, ...all: number[]) =>

@@ -9,9 +9,9 @@ import { connect, embed } from "../../../src/index.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
 import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { FakeParticipant, Gate, refuse } from "../../store/support/fake-participant.ts";
-import { loggerFor, order } from "../../store/two-phase/shop.ts";
+import { loggerFor, order } from "../../integrations/two-phase/shop.ts";
 import { comeBack, Hosts } from "./hosts.ts";
-import { listTwoPhase, twoPhase } from "../../../src/store/two-phase/index.ts";
+import { listTwoPhase, twoPhase } from "../../../src/integrations/two-phase/index.ts";
 
 const LONG_TIMEOUT = { timeout: LONG_TIMEOUT_MS, interval: 20 };
 

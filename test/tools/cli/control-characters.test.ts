@@ -9,7 +9,7 @@ import { Client } from "../../../src/store/client/client.ts";
 import { lineLogger } from "../../../src/raft/util/logging.ts";
 import { FakeParticipant, refuse } from "../../store/support/fake-participant.ts";
 import { freePorts, Program, quorate, startMember, temporaryFolder, untilLed } from "./support.ts";
-import { twoPhase } from "../../../src/store/two-phase/index.ts";
+import { twoPhase } from "../../../src/integrations/two-phase/index.ts";
 
 const EVIL = "a\u001b[31m\u0007\r\n\t\u007f\u009b\u202e\u2066z";
 const SHOWN = String.raw`a\u001b[31m\u0007\r\n\t\u007f\u009b\u202e\u2066z`;

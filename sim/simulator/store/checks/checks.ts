@@ -2,7 +2,7 @@
 
 import type { ApplicationChecks, AppliedBatch } from "../../safety/application-checks.ts";
 import type { LogIndex } from "../../../../src/core/types.ts";
-import type { Changes } from "../../../../src/store/protocol/changes.ts";
+import type { Changes } from "../../../../src/store/watch/protocol/changes.ts";
 import { limitsOf } from "../../schedule/limits.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 import { historyOf } from "./to-history.ts";

@@ -4,7 +4,7 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
-import type { QueueSettings } from "../../../../src/store/protocol/jobs.ts";
+import type { QueueSettings } from "../../../../src/store/jobs/protocol/jobs.ts";
 import type { NaiveJobs, NaiveQueue } from "../model/naive-jobs.ts";
 
 /** A queue after an entry. */

@@ -3,7 +3,7 @@
  * the leader's wall clock, which jumps.
  */
 
-import type { ScheduleSettings } from "../../../../src/store/protocol/schedules.ts";
+import type { ScheduleSettings } from "../../../../src/store/jobs/protocol/schedules.ts";
 import { momentText, type NaiveSchedule } from "../model/naive-schedules.ts";
 import { PERIODS } from "../clients/random-command.ts";
 

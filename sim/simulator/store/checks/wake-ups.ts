@@ -4,7 +4,7 @@ import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import type { StateMachine } from "../../../../src/raft/interfaces/state-machine.ts";
 import { Wait } from "../../../../src/raft/interfaces/waiting.ts";
 import type { StoreQuery } from "../../../../src/store/member/state-machine.ts";
-import { attempt } from "../../../../src/store/protocol/error-fields.ts";
+import { attempt } from "../../../../src/store/modules/protocol/error-fields.ts";
 import type { MachineAnswer } from "../../../../src/store/protocol/queries.ts";
 import type { Excuses } from "../../safety/excuses.ts";
 

@@ -6,7 +6,7 @@ import type { Clock } from "../../../../src/raft/interfaces/clock.ts";
 import type { Caller, ClientLink } from "../../../../src/raft/interfaces/transport.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
-import { reasonFrom, type JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
+import { reasonFrom, type JobHandler } from "../../../../src/store/jobs/client/attempt.ts";
 import type { Scheduler } from "../../engine/scheduler.ts";
 import type { ClientOperation } from "../../engine/trace.ts";
 import type { Schedule } from "../../schedule/schedule.ts";

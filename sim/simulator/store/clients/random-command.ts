@@ -5,10 +5,13 @@
 
 import type { LogIndex } from "../../../../src/core/types.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
-import type { JobEnd, WorkerId } from "../../../../src/store/protocol/jobs.ts";
-import { PRIORITIES, type JobOperation } from "../../../../src/store/protocol/job-operations.ts";
-import type { Expectation, KeyOperation } from "../../../../src/store/protocol/keys.ts";
-import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
+import type { JobEnd, WorkerId } from "../../../../src/store/jobs/protocol/jobs.ts";
+import {
+  PRIORITIES,
+  type JobOperation,
+} from "../../../../src/store/jobs/protocol/job-operations.ts";
+import type { Expectation, KeyOperation } from "../../../../src/store/keys/protocol/keys.ts";
+import type { TransactionOperation } from "../../../../src/store/keys/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
 import { EARLIEST_MS } from "../../engine/wall-clock.ts";
 import type { Rng } from "../../util/random.ts";

@@ -5,7 +5,7 @@
 
 import type { LogIndex } from "../../../../src/core/types.ts";
 import type { RaftNode } from "../../../../src/raft/node/node.ts";
-import { changesFrom, type ChangesAnswer } from "../../../../src/store/protocol/changes.ts";
+import { changesFrom, type ChangesAnswer } from "../../../../src/store/watch/protocol/changes.ts";
 import type { StartedMember, WorkloadWorld } from "../../cluster/application.ts";
 import type { StoreChecks } from "../checks/checks.ts";
 

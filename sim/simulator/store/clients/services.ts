@@ -6,9 +6,9 @@
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import type { Confirmation } from "../../../../src/core/types.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
-import { survivable } from "../../../../src/store/client/jobs/unhandled-rejections.ts";
+import { survivable } from "../../../../src/store/jobs/client/unhandled-rejections.ts";
 import { partsOf, type Client } from "../../../../src/store/client/client.ts";
-import { CallerQueries } from "../../../../src/store/member/modules/caller-queries.ts";
+import { CallerQueries } from "../../../../src/store/modules/member/caller-queries.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import { InProcessReads } from "../../../../src/store/client/in-process-reads.ts";
 import { serveOwnClient } from "../../../../src/store/member/own-client.ts";

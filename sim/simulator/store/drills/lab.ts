@@ -5,7 +5,7 @@ import { MemberClient } from "../../../../src/raft/client/member-client.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import { partsOf, type Client } from "../../../../src/store/client/client.ts";
 import { InProcessReads } from "../../../../src/store/client/in-process-reads.ts";
-import { NearbyQueries } from "../../../../src/store/client/nearby-queries.ts";
+import { NearbyQueries } from "../../../../src/store/modules/client/nearby-queries.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
 import type { SimProcess } from "../../cluster/process.ts";

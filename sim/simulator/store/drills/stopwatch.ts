@@ -4,10 +4,10 @@
  */
 
 import { isRaftError, messageOf } from "../../../../src/raft/errors.ts";
-import type { Channel } from "../../../../src/store/client/channels.ts";
+import type { Channel } from "../../../../src/store/watch/client/channels.ts";
 import type { Client } from "../../../../src/store/client/client.ts";
-import type { JobHandler } from "../../../../src/store/client/jobs/attempt.ts";
-import type { Queue } from "../../../../src/store/client/jobs/queue.ts";
+import type { JobHandler } from "../../../../src/store/jobs/client/attempt.ts";
+import type { Queue } from "../../../../src/store/jobs/client/queue.ts";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { SimProcess } from "../../cluster/process.ts";
 import type { Simulation } from "../../cluster/simulation.ts";

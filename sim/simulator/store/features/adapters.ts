@@ -5,8 +5,11 @@
 
 import { promisify } from "node:util";
 import { pause } from "../../../../src/raft/util/scope.ts";
-import { rateLimitStore, type RateLimitStore } from "../../../../src/store/adapters/rate-limit.ts";
-import { sessionStore, type SessionStore } from "../../../../src/store/adapters/sessions.ts";
+import {
+  rateLimitStore,
+  type RateLimitStore,
+} from "../../../../src/integrations/adapters/rate-limit.ts";
+import { sessionStore, type SessionStore } from "../../../../src/integrations/adapters/sessions.ts";
 import { ignoreFault, inModel, says, type Process, type Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { replacing } from "./plans.ts";

@@ -1,7 +1,7 @@
 /** Calls that exceed a small limit on purpose, because the other programs rarely do. The model and `explained-errors` check their outcomes. */
 
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
-import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
+import { workflow } from "../../../../src/store/jobs/client/workflow.ts";
 import { shrinks } from "../../schedule/limits.ts";
 import type { Limits, Schedule } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";

@@ -1,6 +1,6 @@
 /** The interface between the simulation of the store and a feature that it uses. */
 
-import type { Module } from "../../../../src/store/protocol/define-module.ts";
+import type { Module } from "../../../../src/store/modules/protocol/define-module.ts";
 import type { AppliedBatch } from "../../safety/application-checks.ts";
 import type { Ghost } from "../../safety/ghost.ts";
 import type { Schedule } from "../../schedule/schedule.ts";

@@ -2,7 +2,7 @@
 
 import type { LogIndex } from "../../../../src/core/types.ts";
 import { isRaftError } from "../../../../src/raft/errors.ts";
-import { LockHandle, type HeldLock, type Lock } from "../../../../src/store/client/locks.ts";
+import { LockHandle, type HeldLock, type Lock } from "../../../../src/store/locks/client/locks.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
 import { broken, isNotAborted, LEASE_TTL_MS, says } from "../clients/process.ts";
 import type { Process, Step } from "../clients/process.ts";

@@ -4,8 +4,8 @@
  */
 
 import { pause } from "../../../../src/raft/util/scope.ts";
-import { defineModule, table } from "../../../../src/store/protocol/define-module.ts";
-import type { Module } from "../../../../src/store/protocol/define-module.ts";
+import { defineModule, table } from "../../../../src/store/modules/protocol/define-module.ts";
+import type { Module } from "../../../../src/store/modules/protocol/define-module.ts";
 import { isDeployed } from "../../schedule/deployment.ts";
 import type { Schedule } from "../../schedule/schedule.ts";
 import { SEAL_PREFIX } from "../checks/to-history.ts";

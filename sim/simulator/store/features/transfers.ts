@@ -1,8 +1,8 @@
 /** Transactions that move money between accounts. `atomic-transactions`: they keep the total, and each takes effect as often as its caller is told. */
 
 import { isRaftError } from "../../../../src/raft/errors.ts";
-import type { Expectation } from "../../../../src/store/protocol/keys.ts";
-import type { TransactionClient } from "../../../../src/store/client/transactions.ts";
+import type { Expectation } from "../../../../src/store/keys/protocol/keys.ts";
+import type { TransactionClient } from "../../../../src/store/keys/client/transactions.ts";
 import { LAST_TURNS } from "./locks.ts";
 import { pause } from "../../../../src/raft/util/scope.ts";
 import type { Process, Step, StepCheck } from "../clients/process.ts";

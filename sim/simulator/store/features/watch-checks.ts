@@ -4,7 +4,7 @@
  */
 
 import type { LogIndex } from "../../../../src/core/types.ts";
-import type { Changes } from "../../../../src/store/protocol/changes.ts";
+import type { Changes } from "../../../../src/store/watch/protocol/changes.ts";
 import type { PlainValue, StoredValue } from "../../../../src/store/protocol/values.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import { inModel, type StepCheck } from "../clients/process.ts";

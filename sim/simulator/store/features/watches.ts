@@ -3,8 +3,8 @@
 import { isRaftError } from "../../../../src/raft/errors.ts";
 import type { LogIndex } from "../../../../src/core/types.ts";
 import type { PlainValue } from "../../../../src/store/protocol/values.ts";
-import type { Service } from "../../../../src/store/client/service-registry.ts";
-import type { WatchEvent } from "../../../../src/store/client/watch.ts";
+import type { Service } from "../../../../src/store/leases/client/service-registry.ts";
+import type { WatchEvent } from "../../../../src/store/watch/client/watch.ts";
 import { LAST_TURNS, settle } from "./locks.ts";
 import { pause, Scope } from "../../../../src/raft/util/scope.ts";
 import { broken, ignoreFault, LEASE_TTL_MS, says } from "../clients/process.ts";

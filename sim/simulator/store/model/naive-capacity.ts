@@ -1,7 +1,7 @@
 /** The part of the model of queues that has the limits for waiting jobs and dead letters. */
 
 import { compareText } from "../../../../src/raft/codec/text.ts";
-import type { QueueCapacity } from "../../../../src/store/protocol/jobs.ts";
+import type { QueueCapacity } from "../../../../src/store/jobs/protocol/jobs.ts";
 import type { Bare } from "../../../../src/store/protocol/results.ts";
 
 interface Job {

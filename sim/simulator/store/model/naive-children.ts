@@ -2,14 +2,14 @@
 
 import { format } from "../../../../src/raft/util/check-options.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
-import { fullQueueText } from "../../../../src/store/protocol/job-operations.ts";
-import type { EnqueueOperation } from "../../../../src/store/protocol/job-operations.ts";
+import { fullQueueText } from "../../../../src/store/jobs/protocol/job-operations.ts";
+import type { EnqueueOperation } from "../../../../src/store/jobs/protocol/job-operations.ts";
 import {
   recordedError,
   type JournalEntry,
   type NewEntry,
   type ParentLink,
-} from "../../../../src/store/protocol/journals.ts";
+} from "../../../../src/store/jobs/protocol/journals.ts";
 import type { OperationResult } from "../../../../src/store/protocol/results.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import type { NaiveJournal } from "./naive-journals.ts";

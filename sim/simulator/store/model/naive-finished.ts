@@ -5,8 +5,8 @@ import type {
   FinishedState,
   JobStatus,
   QueueSettings,
-} from "../../../../src/store/protocol/jobs.ts";
-import type { JournalHead } from "../../../../src/store/protocol/journals.ts";
+} from "../../../../src/store/jobs/protocol/jobs.ts";
+import type { JournalHead } from "../../../../src/store/jobs/protocol/journals.ts";
 import type { NaiveBudget } from "./naive-budget.ts";
 import { headOf, type NaiveJournal } from "./naive-journals.ts";
 

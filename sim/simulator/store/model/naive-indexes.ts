@@ -3,14 +3,14 @@
 import { isDate } from "node:util/types";
 import { isObject } from "../../../../src/raft/util/check-options.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
-import type { IndexValue } from "../../../../src/store/protocol/index-types.ts";
-import { MISSING, partOf } from "../../../../src/store/protocol/indexes.ts";
+import type { IndexValue } from "../../../../src/store/modules/protocol/index-types.ts";
+import { MISSING, partOf } from "../../../../src/store/modules/protocol/indexes.ts";
 import type {
   IndexDeclaration,
   IndexTarget,
   IndexInfo,
   Violation,
-} from "../../../../src/store/protocol/indexes.ts";
+} from "../../../../src/store/modules/protocol/indexes.ts";
 import { fromStored, lengthOf, type StoredValue } from "../../../../src/store/protocol/values.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 

@@ -13,7 +13,7 @@ import {
   type QueueCapacity,
   type QueueSettings,
   type WorkerId,
-} from "../../../../src/store/protocol/jobs.ts";
+} from "../../../../src/store/jobs/protocol/jobs.ts";
 import {
   MAX_DELAY_MS,
   type EnqueueOperation,
@@ -21,14 +21,14 @@ import {
   type JobOperation,
   type JobPriority,
   type SendOperation,
-} from "../../../../src/store/protocol/job-operations.ts";
-import type { JournalEntry, ParentLink } from "../../../../src/store/protocol/journals.ts";
+} from "../../../../src/store/jobs/protocol/job-operations.ts";
+import type { JournalEntry, ParentLink } from "../../../../src/store/jobs/protocol/journals.ts";
 import { dataIn } from "../../../../src/store/protocol/plain-data.ts";
 import type { OperationResult } from "../../../../src/store/protocol/results.ts";
-import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
-import { reasonOfSharedLoss } from "../../../../src/store/state/jobs/poison-jobs.ts";
-import { digestOf } from "../../../../src/store/state/jobs/journals.ts";
-import type { Release } from "../../../../src/store/protocol/releases.ts";
+import type { TransactionOperation } from "../../../../src/store/keys/protocol/transactions.ts";
+import { reasonOfSharedLoss } from "../../../../src/store/jobs/state/poison-jobs.ts";
+import { digestOf } from "../../../../src/store/jobs/state/journals.ts";
+import type { Release } from "../../../../src/store/releases/protocol.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import { byTime, NaiveBudget } from "./naive-budget.ts";
 import { refusalBy, stopGroups } from "./naive-capacity.ts";

@@ -1,8 +1,8 @@
 /** A simple model of journals: each job has an array of all its entries, and every number is counted when it is needed. */
 
-import { bytesOfEntry } from "../../../../src/store/protocol/journals.ts";
-import type { JournalEntry, JournalHead } from "../../../../src/store/protocol/journals.ts";
-import { digestOf } from "../../../../src/store/state/jobs/journals.ts";
+import { bytesOfEntry } from "../../../../src/store/jobs/protocol/journals.ts";
+import type { JournalEntry, JournalHead } from "../../../../src/store/jobs/protocol/journals.ts";
+import { digestOf } from "../../../../src/store/jobs/state/journals.ts";
 
 export interface NaiveJournal {
   readonly id: number;

@@ -2,12 +2,12 @@
 
 import { STORE_BOUNDS, type StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { Sender } from "../../../../src/store/protocol/commands.ts";
-import type { GrantLeaseCommand } from "../../../../src/store/protocol/leases.ts";
+import type { GrantLeaseCommand } from "../../../../src/store/leases/protocol.ts";
 import type {
   AcquireCommand,
   RequestId,
   RequestState,
-} from "../../../../src/store/protocol/locks.ts";
+} from "../../../../src/store/locks/protocol.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 
 interface NaiveLease {

@@ -1,8 +1,11 @@
 /** The part of the model of queues that decides which job starts next, and when. */
 
 import { crc32 } from "node:zlib";
-import { PRIORITIES, type JobPriority } from "../../../../src/store/protocol/job-operations.ts";
-import type { QueueSettings } from "../../../../src/store/protocol/jobs.ts";
+import {
+  PRIORITIES,
+  type JobPriority,
+} from "../../../../src/store/jobs/protocol/job-operations.ts";
+import type { QueueSettings } from "../../../../src/store/jobs/protocol/jobs.ts";
 
 type RateLimit = QueueSettings["rateLimit"];
 

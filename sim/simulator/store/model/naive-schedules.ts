@@ -5,7 +5,7 @@ import type {
   ScheduleSettings,
   ScheduleStep,
   SetScheduleCommand,
-} from "../../../../src/store/protocol/schedules.ts";
+} from "../../../../src/store/jobs/protocol/schedules.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import type { NaiveJobs } from "./naive-jobs.ts";
 

@@ -1,6 +1,6 @@
 /** The part of the model of queues that gives jobs to workers, and lets suspects run alone. */
 
-import { migrationMarkOf } from "../../../../src/store/protocol/releases.ts";
+import { migrationMarkOf } from "../../../../src/store/releases/protocol.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
 import type { NaiveJob, NaiveJobs, NaiveQueue, NaiveWorker } from "./naive-jobs.ts";
 import { isAtLimit, isSuspect, laneOf, nextJob, withStart } from "./naive-pace.ts";

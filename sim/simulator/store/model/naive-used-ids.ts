@@ -1,6 +1,6 @@
 /** A simple model of the ids that queues remember: one array, the oldest first. */
 
-import type { FinishedState, QueueSettings } from "../../../../src/store/protocol/jobs.ts";
+import type { FinishedState, QueueSettings } from "../../../../src/store/jobs/protocol/jobs.ts";
 import type { NaiveBudget } from "./naive-budget.ts";
 
 type Queue = { readonly name: string; readonly settings: QueueSettings };

@@ -11,15 +11,15 @@ import type {
   JobCommand,
   JobEnd,
   WorkerId,
-} from "../../../../src/store/protocol/jobs.ts";
-import { OWN_ID } from "../../../../src/store/protocol/job-operations.ts";
-import { isViolation, violationText } from "../../../../src/store/protocol/indexes.ts";
-import type { Violation } from "../../../../src/store/protocol/indexes.ts";
-import { JOURNAL_IS_FULL, markOf } from "../../../../src/store/protocol/journals.ts";
-import type { Expectation, KeyOperation } from "../../../../src/store/protocol/keys.ts";
-import { readOf } from "../../../../src/store/protocol/module-calls.ts";
-import type { CallResult, Effects } from "../../../../src/store/protocol/module-calls.ts";
-import type { Release } from "../../../../src/store/protocol/releases.ts";
+} from "../../../../src/store/jobs/protocol/jobs.ts";
+import { OWN_ID } from "../../../../src/store/jobs/protocol/job-operations.ts";
+import { isViolation, violationText } from "../../../../src/store/modules/protocol/indexes.ts";
+import type { Violation } from "../../../../src/store/modules/protocol/indexes.ts";
+import { JOURNAL_IS_FULL, markOf } from "../../../../src/store/jobs/protocol/journals.ts";
+import type { Expectation, KeyOperation } from "../../../../src/store/keys/protocol/keys.ts";
+import { readOf } from "../../../../src/store/modules/protocol/module-calls.ts";
+import type { CallResult, Effects } from "../../../../src/store/modules/protocol/module-calls.ts";
+import type { Release } from "../../../../src/store/releases/protocol.ts";
 import type {
   KeyOperationResult,
   Lifetime,
@@ -30,8 +30,8 @@ import type {
 import type {
   TransactionCommand,
   TransactionOperation,
-} from "../../../../src/store/protocol/transactions.ts";
-import { refusalOf } from "../../../../src/store/state/transactions.ts";
+} from "../../../../src/store/keys/protocol/transactions.ts";
+import { refusalOf } from "../../../../src/store/keys/state/transactions.ts";
 import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../../../src/store/protocol/values.ts";
 import type { PlainValue, StoredValue } from "../../../../src/store/protocol/values.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";

@@ -8,7 +8,7 @@ import type { PlannedOperation, Schedule } from "../../../../sim/simulator/sched
 import { Operation } from "../../../../src/raft/client/operation.ts";
 import { RaftError, rejection } from "../../../../src/raft/errors.ts";
 import { Client } from "../../../../src/store/client/client.ts";
-import { Table } from "../../../../src/store/client/table.ts";
+import { Table } from "../../../../src/store/keys/client/table.ts";
 
 afterEach(() => vi.restoreAllMocks());
 

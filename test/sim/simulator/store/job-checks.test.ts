@@ -11,8 +11,8 @@ import { counterOf, orderOf, QUEUE } from "../../../../sim/simulator/store/featu
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
-import { DEFAULT_SETTINGS, type QueueSettings } from "../../../../src/store/protocol/jobs.ts";
-import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
+import { DEFAULT_SETTINGS, type QueueSettings } from "../../../../src/store/jobs/protocol/jobs.ts";
+import type { TransactionOperation } from "../../../../src/store/keys/protocol/transactions.ts";
 import { markOf } from "../../../../sim/simulator/store/features/jobs/tally.ts";
 
 let properties: string[] = [];

@@ -13,7 +13,7 @@ import { MachineChecks } from "../../../../sim/simulator/store/checks/machine-ch
 import type { KeyOperation } from "../../../../sim/simulator/store/clients/operation.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
-import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
+import type { TransactionOperation } from "../../../../src/store/keys/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import type { Scene } from "../../../../sim/simulator/store/clients/process.ts";

@@ -8,9 +8,9 @@ import { TwoPhaseChecks } from "../../../../sim/simulator/store/features/two-pha
 import { counterOfOrder } from "../../../../sim/simulator/store/features/two-phase/databases.ts";
 import { Ghost } from "../../../../sim/simulator/safety/ghost.ts";
 import { generate } from "../../../../sim/simulator/profiles/generate.ts";
-import { keyOf } from "../../../../src/store/two-phase/records.ts";
+import { keyOf } from "../../../../src/integrations/two-phase/records.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
-import type { TransactionOperation } from "../../../../src/store/protocol/transactions.ts";
+import type { TransactionOperation } from "../../../../src/store/keys/protocol/transactions.ts";
 import { toStored } from "../../../../src/store/protocol/values.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 

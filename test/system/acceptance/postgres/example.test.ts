@@ -6,7 +6,7 @@ import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { Client } from "../../../../src/store/client/client.ts";
-import { postgresParticipant, twoPhase } from "../../../../src/store/two-phase/index.ts";
+import { postgresParticipant, twoPhase } from "../../../../src/integrations/two-phase/index.ts";
 import {
   freePorts,
   LONG_TIMEOUT_MS,

@@ -4,7 +4,7 @@ import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { Client, Pool, type PoolClient, type PoolConfig } from "pg";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
-import { postgresParticipant } from "../../../../src/store/two-phase/index.ts";
+import { postgresParticipant } from "../../../../src/integrations/two-phase/index.ts";
 import { PostgresServer, startPostgres } from "./server.ts";
 
 const LONG_TIMEOUT_MS = 30_000;

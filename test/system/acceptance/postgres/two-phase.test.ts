@@ -10,7 +10,7 @@ import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test, vi } from "vitest";
 import type { LocalCluster } from "../../../../src/tools/cli/local-cluster/cluster.ts";
 import { Client } from "../../../../src/store/client/client.ts";
-import { postgresParticipant, twoPhase } from "../../../../src/store/two-phase/index.ts";
+import { postgresParticipant, twoPhase } from "../../../../src/integrations/two-phase/index.ts";
 import {
   freePorts,
   leaderAfter,

@@ -14,7 +14,7 @@ import { gzipSync, zstdCompressSync } from "node:zlib";
 import { expect, onTestFinished, test } from "vitest";
 import { connect, workflow, type Client } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
-import { scheduleCommand } from "../../../../src/store/client/jobs/schedules.ts";
+import { scheduleCommand } from "../../../../src/store/jobs/client/schedules.ts";
 import { exportBackup, importFile } from "../../../../src/tools/admin/index.ts";
 import {
   clusterArguments,

@@ -8,9 +8,9 @@ import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
 import { Client } from "../../../../src/store/client/client.ts";
-import { workflow } from "../../../../src/store/client/jobs/workflow.ts";
+import { workflow } from "../../../../src/store/jobs/client/workflow.ts";
 import { STORE_NAME } from "../../../../src/store/protocol/commands.ts";
-import type { LockMode } from "../../../../src/store/protocol/locks.ts";
+import type { LockMode } from "../../../../src/store/locks/protocol.ts";
 import {
   clusterArguments,
   endpointsFrom,

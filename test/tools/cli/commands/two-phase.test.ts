@@ -18,7 +18,7 @@ import {
   temporaryFolder,
   untilLed,
 } from "../support.ts";
-import { listTwoPhase, twoPhase } from "../../../../src/store/two-phase/index.ts";
+import { listTwoPhase, twoPhase } from "../../../../src/integrations/two-phase/index.ts";
 
 /** Starts a member. Two transactions wait for the participant "stock", since 1 and 10 minutes ago. A third one is not decided. */
 async function startShop() {

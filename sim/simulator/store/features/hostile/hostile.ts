@@ -13,9 +13,9 @@ import {
   stampOf,
   type StoreCommand,
 } from "../../../../../src/store/protocol/commands.ts";
-import type { AnswerOfLeases } from "../../../../../src/store/protocol/leases.ts";
-import { defineModule, table } from "../../../../../src/store/protocol/define-module.ts";
-import type { Module } from "../../../../../src/store/protocol/define-module.ts";
+import type { AnswerOfLeases } from "../../../../../src/store/leases/protocol.ts";
+import { defineModule, table } from "../../../../../src/store/modules/protocol/define-module.ts";
+import type { Module } from "../../../../../src/store/modules/protocol/define-module.ts";
 import type { PlainValue } from "../../../../../src/store/protocol/values.ts";
 import {
   decodeRequests,

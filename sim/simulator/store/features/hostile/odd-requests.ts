@@ -15,7 +15,7 @@ import {
   type StoreCommand,
 } from "../../../../../src/store/protocol/commands.ts";
 import { commandIn } from "../../../../../src/store/protocol/declarations.ts";
-import type { WorkerId } from "../../../../../src/store/protocol/jobs.ts";
+import type { WorkerId } from "../../../../../src/store/jobs/protocol/jobs.ts";
 import { queries } from "../../../../../src/store/protocol/queries.ts";
 import { isObject, type Rule, type Rules } from "../../../../../src/raft/util/check-options.ts";
 import type { Rng } from "../../../util/random.ts";

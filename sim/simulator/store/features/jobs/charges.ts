@@ -3,7 +3,7 @@
  * one charge. The check only knows what a provider of payments would see, which charges once for each idempotency key.
  */
 
-import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import type { JobHandler } from "../../../../../src/store/jobs/client/attempt.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { inModel, says, type Process } from "../../clients/process.ts";
 import type { FeatureChecks } from "../feature.ts";

@@ -3,7 +3,7 @@
  * sent. `exclusive-claims`: two handlers of one key never overlap while both workers have their leases.
  */
 
-import { unpackNews } from "../../../../../src/store/protocol/packed-claims.ts";
+import { unpackNews } from "../../../../../src/store/jobs/protocol/packed-claims.ts";
 import type { Entry, LogIndex } from "../../../../../src/core/types.ts";
 import type { StoreParts } from "../../../../../src/store/member/kv-store.ts";
 import type { MachineAnswer, MachineQuery } from "../../../../../src/store/protocol/queries.ts";

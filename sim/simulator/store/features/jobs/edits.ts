@@ -3,7 +3,7 @@
  * was added earlier. The check compares the commands in the log with the writes of the handlers, and does not know the rules of queues.
  */
 
-import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import type { JobHandler } from "../../../../../src/store/jobs/client/attempt.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import { partsOf } from "../../model/decoded-commands.ts";

@@ -2,9 +2,9 @@
 
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { storeCalls } from "../../../../../src/store/client/calls.ts";
-import { Cron } from "../../../../../src/store/protocol/cron.ts";
-import { attempt } from "../../../../../src/store/protocol/error-fields.ts";
-import type { ScheduleSettings } from "../../../../../src/store/protocol/schedules.ts";
+import { Cron } from "../../../../../src/store/jobs/protocol/cron.ts";
+import { attempt } from "../../../../../src/store/modules/protocol/error-fields.ts";
+import type { ScheduleSettings } from "../../../../../src/store/jobs/protocol/schedules.ts";
 import { says, type Process, type Step } from "../../clients/process.ts";
 import type { Ending } from "../feature.ts";
 import { JobChecks } from "./job-checks.ts";

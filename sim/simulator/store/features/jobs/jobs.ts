@@ -3,7 +3,7 @@
  * effects of each job show whether it was done exactly once.
  */
 
-import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import type { JobHandler } from "../../../../../src/store/jobs/client/attempt.ts";
 import type { Rng } from "../../../util/random.ts";
 import { chargeHandler, isCharge, order, Provider } from "./charges.ts";
 import { edit, editHandler, isEdit } from "./edits.ts";

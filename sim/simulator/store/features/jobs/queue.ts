@@ -1,6 +1,6 @@
 /** The queue that all programs with jobs share, and the effects of its jobs. */
 
-import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
+import type { Queue } from "../../../../../src/store/jobs/client/queue.ts";
 import type { Process } from "../../clients/process.ts";
 
 export const QUEUE = "work";

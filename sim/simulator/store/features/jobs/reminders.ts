@@ -5,7 +5,7 @@
  */
 
 import type { LogIndex } from "../../../../../src/core/types.ts";
-import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
+import type { JobHandler } from "../../../../../src/store/jobs/client/attempt.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import type { Rng } from "../../../util/random.ts";

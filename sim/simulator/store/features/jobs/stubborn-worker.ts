@@ -3,8 +3,8 @@
  * their signal for less than `graceMs`. Meanwhile their jobs time out, and are cancelled or deleted, also just before they end with a command.
  */
 
-import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
-import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
+import type { JobHandler } from "../../../../../src/store/jobs/client/attempt.ts";
+import type { Queue } from "../../../../../src/store/jobs/client/queue.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { tally } from "./tally.ts";
 import { broken, LEASE_TTL_MS, says, withoutFrames } from "../../clients/process.ts";

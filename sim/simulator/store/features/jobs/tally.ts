@@ -1,6 +1,6 @@
 /** The module whose command ends some jobs of `jobs.ts`. `job-done-once`: this command takes effect once if its job is done, and otherwise never. */
 
-import { defineModule, table } from "../../../../../src/store/protocol/define-module.ts";
+import { defineModule, table } from "../../../../../src/store/modules/protocol/define-module.ts";
 
 /** The key that every command reads. Other jobs increment it, which causes conflicts. */
 export const TOTAL_KEY = "tally/counts/total";

@@ -7,13 +7,13 @@
 
 import { rejection } from "../../../../../src/raft/errors.ts";
 import type { Clock } from "../../../../../src/raft/interfaces/clock.ts";
-import { defineModule, table } from "../../../../../src/store/protocol/define-module.ts";
+import { defineModule, table } from "../../../../../src/store/modules/protocol/define-module.ts";
 import type {
   CommandContext,
   Module,
   QueryContext,
   TableDefinition,
-} from "../../../../../src/store/protocol/define-module.ts";
+} from "../../../../../src/store/modules/protocol/define-module.ts";
 import type { StoreOptions } from "../../../../../src/store/member/kv-store.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { Rng } from "../../../util/random.ts";

@@ -6,8 +6,8 @@
  */
 
 import { isRaftError } from "../../../../../src/raft/errors.ts";
-import type { TransactionWrites } from "../../../../../src/store/client/transactions.ts";
-import { workflow, type Flow } from "../../../../../src/store/client/jobs/workflow.ts";
+import type { TransactionWrites } from "../../../../../src/store/keys/client/transactions.ts";
+import { workflow, type Flow } from "../../../../../src/store/jobs/client/workflow.ts";
 import { Rng } from "../../../util/random.ts";
 import { Swarm } from "../../../util/swarm.ts";
 import { differenceOf } from "../../../util/values.ts";

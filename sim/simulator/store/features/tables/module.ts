@@ -2,12 +2,15 @@
 
 import type { Clock } from "../../../../../src/raft/interfaces/clock.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import { defineModule, table } from "../../../../../src/store/protocol/define-module.ts";
-import type { CommandTable, Module } from "../../../../../src/store/protocol/define-module.ts";
-import type { TableDefinition } from "../../../../../src/store/protocol/define-module.ts";
-import type { IndexRangeOptions } from "../../../../../src/store/protocol/index-types.ts";
-import type { IndexValue } from "../../../../../src/store/protocol/index-types.ts";
-import type { RangePage } from "../../../../../src/store/protocol/ranges.ts";
+import { defineModule, table } from "../../../../../src/store/modules/protocol/define-module.ts";
+import type {
+  CommandTable,
+  Module,
+} from "../../../../../src/store/modules/protocol/define-module.ts";
+import type { TableDefinition } from "../../../../../src/store/modules/protocol/define-module.ts";
+import type { IndexRangeOptions } from "../../../../../src/store/modules/protocol/index-types.ts";
+import type { IndexValue } from "../../../../../src/store/modules/protocol/index-types.ts";
+import type { RangePage } from "../../../../../src/store/keys/protocol/ranges.ts";
 import { isDeployed } from "../../../schedule/deployment.ts";
 import type { Schedule } from "../../../schedule/schedule.ts";
 import { Rng } from "../../../util/random.ts";

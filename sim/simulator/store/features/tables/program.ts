@@ -4,8 +4,8 @@
  */
 
 import { isDate } from "node:util/types";
-import type { IndexValue } from "../../../../../src/store/protocol/index-types.ts";
-import type { IndexDefinition } from "../../../../../src/store/protocol/indexes.ts";
+import type { IndexValue } from "../../../../../src/store/modules/protocol/index-types.ts";
+import type { IndexDefinition } from "../../../../../src/store/modules/protocol/indexes.ts";
 import type { Schedule } from "../../../schedule/schedule.ts";
 import { Rng } from "../../../util/random.ts";
 import { Swarm } from "../../../util/swarm.ts";

@@ -13,8 +13,11 @@
 
 import type { LogIndex } from "../../../../../src/core/types.ts";
 import type { Tables } from "../../../../../src/raft/interfaces/tables.ts";
-import type { IndexValue } from "../../../../../src/store/protocol/index-types.ts";
-import type { IndexDefinition, IndexTarget } from "../../../../../src/store/protocol/indexes.ts";
+import type { IndexValue } from "../../../../../src/store/modules/protocol/index-types.ts";
+import type {
+  IndexDefinition,
+  IndexTarget,
+} from "../../../../../src/store/modules/protocol/indexes.ts";
 import type { VersionedValue } from "../../../../../src/store/protocol/results.ts";
 import { fromStored, type StoredValue } from "../../../../../src/store/protocol/values.ts";
 import type { AppliedBatch } from "../../../safety/application-checks.ts";

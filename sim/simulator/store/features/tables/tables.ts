@@ -2,9 +2,12 @@
 
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { partsOf } from "../../../../../src/store/client/client.ts";
-import type { Cache } from "../../../../../src/store/client/cache.ts";
-import type { IndexDefinition, IndexInfo } from "../../../../../src/store/protocol/indexes.ts";
-import { migrationMarkOf, releaseOf } from "../../../../../src/store/protocol/releases.ts";
+import type { Cache } from "../../../../../src/store/watch/client/cache.ts";
+import type {
+  IndexDefinition,
+  IndexInfo,
+} from "../../../../../src/store/modules/protocol/indexes.ts";
+import { migrationMarkOf, releaseOf } from "../../../../../src/store/releases/protocol.ts";
 import { withDeployment } from "../../../schedule/deployment.ts";
 import type { Fault, Schedule } from "../../../schedule/schedule.ts";
 import { deepEqual } from "../../../util/deep-equal.ts";

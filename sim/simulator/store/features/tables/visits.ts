@@ -2,7 +2,7 @@
 
 import type { LogIndex } from "../../../../../src/core/types.ts";
 import type { RaftError } from "../../../../../src/raft/errors.ts";
-import type { Cache } from "../../../../../src/store/client/cache.ts";
+import type { Cache } from "../../../../../src/store/watch/client/cache.ts";
 import { Swarm } from "../../../util/swarm.ts";
 import { broken, says, type Process, type Step } from "../../clients/process.ts";
 import { moduleOf } from "./module.ts";

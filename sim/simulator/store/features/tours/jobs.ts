@@ -1,11 +1,11 @@
 /** Tours of queues, topics, workers and cron jobs. */
 
 import { onAbort, pause } from "../../../../../src/raft/util/scope.ts";
-import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
-import type { CronHandler } from "../../../../../src/store/client/jobs/cron.ts";
-import type { Queue } from "../../../../../src/store/client/jobs/queue.ts";
+import type { JobHandler } from "../../../../../src/store/jobs/client/attempt.ts";
+import type { CronHandler } from "../../../../../src/store/jobs/client/cron.ts";
+import type { Queue } from "../../../../../src/store/jobs/client/queue.ts";
 import type { JobState } from "../../../../../src/store/protocol/results.ts";
-import { defineQueue } from "../../../../../src/store/protocol/define-queue.ts";
+import { defineQueue } from "../../../../../src/store/jobs/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
 import { AMOUNT, dateAt, expect, failureOf, itemsOf, MONTH_MS, type Tour } from "./tour.ts";
 

@@ -2,9 +2,12 @@
 
 import { promisify } from "node:util";
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import { rateLimitStore } from "../../../../../src/store/adapters/rate-limit.ts";
-import { sessionStore, type SessionStore } from "../../../../../src/store/adapters/sessions.ts";
-import type { ScanOptions } from "../../../../../src/store/protocol/ranges.ts";
+import { rateLimitStore } from "../../../../../src/integrations/adapters/rate-limit.ts";
+import {
+  sessionStore,
+  type SessionStore,
+} from "../../../../../src/integrations/adapters/sessions.ts";
+import type { ScanOptions } from "../../../../../src/store/keys/protocol/ranges.ts";
 import type { Process } from "../../clients/process.ts";
 import { shop } from "./module.ts";
 import { AMOUNT, dateAt, expect, expectMonth, fail, failureOf, itemsOf, MONTH_MS } from "./tour.ts";

@@ -1,7 +1,7 @@
 /** The tour of a module that uses lifetimes, schemas, ranges, jobs and topics. */
 
-import { defineModule, table } from "../../../../../src/store/protocol/define-module.ts";
-import type { ScanOptions } from "../../../../../src/store/protocol/ranges.ts";
+import { defineModule, table } from "../../../../../src/store/modules/protocol/define-module.ts";
+import type { ScanOptions } from "../../../../../src/store/keys/protocol/ranges.ts";
 import { AMOUNT, dateAt, expect, expectMonth, fail, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
 import type { Tour } from "./tour.ts";
 

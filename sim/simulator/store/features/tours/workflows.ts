@@ -2,10 +2,10 @@
 
 import { codeOf } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import type { JobHandler } from "../../../../../src/store/client/jobs/attempt.ts";
-import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
-import { workflow, type Flow } from "../../../../../src/store/client/jobs/workflow.ts";
-import type { AnySignals } from "../../../../../src/store/protocol/define-queue.ts";
+import type { JobHandler } from "../../../../../src/store/jobs/client/attempt.ts";
+import type { StepContext } from "../../../../../src/store/jobs/client/step.ts";
+import { workflow, type Flow } from "../../../../../src/store/jobs/client/workflow.ts";
+import type { AnySignals } from "../../../../../src/store/jobs/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
 import { shop } from "./module.ts";
 import { dateAt, expect, failureOf, MONTH_MS, type Tour, type Tourist } from "./tour.ts";

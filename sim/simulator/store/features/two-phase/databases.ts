@@ -4,7 +4,7 @@
  */
 
 import type { Clock } from "../../../../../src/raft/interfaces/clock.ts";
-import type { TwoPhaseParticipant } from "../../../../../src/store/two-phase/participant.ts";
+import type { TwoPhaseParticipant } from "../../../../../src/integrations/two-phase/participant.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { KIND, type Scheduler } from "../../../engine/scheduler.ts";
 import type { Rng } from "../../../util/random.ts";

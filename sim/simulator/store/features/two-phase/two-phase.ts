@@ -4,11 +4,14 @@ import { isRaftError } from "../../../../../src/raft/errors.ts";
 import type {
   TwoPhase,
   TwoPhaseTransaction,
-} from "../../../../../src/store/two-phase/coordinator.ts";
+} from "../../../../../src/integrations/two-phase/coordinator.ts";
 import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
 import { counterOfOrder, Databases, DATABASES, MAX_LATE_MS } from "./databases.ts";
 import type { Caller, Order } from "./databases.ts";
-import { listTwoPhase, twoPhase as coordinator } from "../../../../../src/store/two-phase/index.ts";
+import {
+  listTwoPhase,
+  twoPhase as coordinator,
+} from "../../../../../src/integrations/two-phase/index.ts";
 import { broken, says, type Process, type Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import { TwoPhaseChecks, type News } from "./two-phase-checks.ts";

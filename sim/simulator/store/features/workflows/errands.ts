@@ -4,7 +4,7 @@
  */
 
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import { workflow, type Flow } from "../../../../../src/store/client/jobs/workflow.ts";
+import { workflow, type Flow } from "../../../../../src/store/jobs/client/workflow.ts";
 import { ignoreFault, inModel, says, type Process, type Scene } from "../../clients/process.ts";
 
 const ERRANDS = "errands";

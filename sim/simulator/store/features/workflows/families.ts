@@ -7,9 +7,9 @@
 import { codeOf } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { partsOf } from "../../../../../src/store/client/client.ts";
-import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
-import { workflow, type Flow } from "../../../../../src/store/client/jobs/workflow.ts";
-import { JOURNAL_IS_FULL } from "../../../../../src/store/protocol/journals.ts";
+import type { StepContext } from "../../../../../src/store/jobs/client/step.ts";
+import { workflow, type Flow } from "../../../../../src/store/jobs/client/workflow.ts";
+import { JOURNAL_IS_FULL } from "../../../../../src/store/jobs/protocol/journals.ts";
 import {
   broken,
   ignoreFault,

@@ -1,6 +1,6 @@
 /** `workflow-history-kept`: a finished workflow has the steps that it has recorded, until newer ones need their bytes. Its job stays as long as without them. */
 
-import type { JobInfo } from "../../../../../src/store/client/jobs/lookups.ts";
+import type { JobInfo } from "../../../../../src/store/jobs/client/lookups.ts";
 import type { Scene } from "../../clients/process.ts";
 import { TRIPS, type Trip } from "./trips.ts";
 

@@ -10,10 +10,10 @@
 import { rejection } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
 import { partsOf } from "../../../../../src/store/client/client.ts";
-import type { Job, JobAttempt } from "../../../../../src/store/client/jobs/attempt.ts";
-import { givenNameOf } from "../../../../../src/store/client/jobs/journal.ts";
-import { workflow, type Flow } from "../../../../../src/store/client/jobs/workflow.ts";
-import { JOURNAL_IS_FULL } from "../../../../../src/store/protocol/journals.ts";
+import type { Job, JobAttempt } from "../../../../../src/store/jobs/client/attempt.ts";
+import { givenNameOf } from "../../../../../src/store/jobs/client/journal.ts";
+import { workflow, type Flow } from "../../../../../src/store/jobs/client/workflow.ts";
+import { JOURNAL_IS_FULL } from "../../../../../src/store/jobs/protocol/journals.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
 import { ignoreFault, inModel, says } from "../../clients/process.ts";

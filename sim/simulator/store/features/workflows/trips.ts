@@ -6,8 +6,8 @@
 
 import { messageOf } from "../../../../../src/raft/errors.ts";
 import { pause } from "../../../../../src/raft/util/scope.ts";
-import type { StepContext } from "../../../../../src/store/client/jobs/step.ts";
-import type { Flow } from "../../../../../src/store/client/jobs/workflow.ts";
+import type { StepContext } from "../../../../../src/store/jobs/client/step.ts";
+import type { Flow } from "../../../../../src/store/jobs/client/workflow.ts";
 import { broken, inModel, says } from "../../clients/process.ts";
 import type { Process, Scene, StepCheck } from "../../clients/process.ts";
 import { markOf, tally } from "../jobs/tally.ts";

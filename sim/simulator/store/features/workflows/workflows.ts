@@ -1,8 +1,8 @@
 /** Processes that start, signal, cancel and run workflows, and that die or are paused. `workflows-end`: after the faults, each workflow ends. */
 
 import { pause, Scope } from "../../../../../src/raft/util/scope.ts";
-import { workflow } from "../../../../../src/store/client/jobs/workflow.ts";
-import { JOURNAL_IS_FULL } from "../../../../../src/store/protocol/journals.ts";
+import { workflow } from "../../../../../src/store/jobs/client/workflow.ts";
+import { JOURNAL_IS_FULL } from "../../../../../src/store/jobs/protocol/journals.ts";
 import { ignoreFault, LEASE_TTL_MS, says, withoutFrames } from "../../clients/process.ts";
 import type { Process, Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
