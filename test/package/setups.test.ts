@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
-import { simulate } from "../../sim/simulate/index.ts";
+import { simulate } from "../../sim/user-code/index.ts";
 import { jsonCommand, jsonState } from "../../src/raft/index.ts";
 import { stateMachineConformance } from "../../src/store/testing/index.ts";
 import { temporaryFolder } from "../tools/cli/support.ts";

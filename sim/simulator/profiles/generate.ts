@@ -15,10 +15,10 @@ import { withUpkeep } from "../schedule/upkeep.ts";
 import { BASIC_FEATURES, FURTHER_FEATURES } from "../store/features/features.ts";
 import { hostile } from "../store/features/hostile/hostile.ts";
 import { withFeatures } from "../store/features/plans.ts";
-import { rushes } from "../store/features/rushes.ts";
+import { rushes } from "../store/features/due-together.ts";
 import { Rng } from "../util/random.ts";
-import { crowds } from "../store/features/crowds.ts";
-import { delays } from "../store/features/delays.ts";
+import { crowds } from "../store/features/beyond-limits.ts";
+import { delays } from "../store/features/delayed-jobs.ts";
 import { tables } from "../store/features/tables/tables.ts";
 import { generateForReleases } from "./releases.ts";
 

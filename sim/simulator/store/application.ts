@@ -21,7 +21,7 @@ import { Rng } from "../util/random.ts";
 import { checkWakeUps } from "./checks/wake-ups.ts";
 import { StoreWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
-import { notaryFor } from "./features/seals.ts";
+import { notaryFor } from "./features/unique-index-rollout.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
 
 export const kvApplication: Application<KeyOperation> = {

@@ -7,7 +7,7 @@ import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts
 import { jsonCommand, MemoryNetwork, memoryStorage, replicate } from "../../../src/raft/index.ts";
 import type { RaftNode, ReplicateOptions } from "../../../src/raft/index.ts";
 import { silentLogger } from "../../../src/raft/util/logging.ts";
-import { Tally } from "../../sim/simulate/machines.ts";
+import { Tally } from "../../sim/user-code/machines.ts";
 import { threeMembers } from "../../store/embed/members.ts";
 import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { watch } from "../../raft/node/support/outcome.ts";

@@ -6,7 +6,7 @@
 import type { LogIndex } from "../../../../src/core/types.ts";
 import type { NaiveJob } from "../model/naive-jobs.ts";
 import { QUEUE } from "../features/jobs/queue.ts";
-import { TRIPS } from "../features/workflows/trips.ts";
+import { TRIPS } from "../features/workflows/steps-and-signals.ts";
 import type { StoreModel } from "../model/store-model.ts";
 import { headOf } from "../model/naive-journals.ts";
 

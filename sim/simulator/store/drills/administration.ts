@@ -6,7 +6,7 @@ import type { MemberChange } from "../../../../src/raft/interfaces/members.ts";
 import { restoreBackup } from "../../../../src/raft/node/backup-log.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import { checkMembersAnswered } from "../../safety/members.ts";
-import { expect, failureOf, itemsOf } from "../features/tours/tour.ts";
+import { expect, failureOf, itemsOf } from "../features/every-call/session.ts";
 import type { Lab } from "./lab.ts";
 
 /** Returns the time that it has taken. */

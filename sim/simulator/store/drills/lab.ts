@@ -17,7 +17,7 @@ import { addressOf } from "../../schedule/schedule.ts";
 import { Rng } from "../../util/random.ts";
 import { clientOf } from "../clients/client-process.ts";
 import { attach } from "../clients/services.ts";
-import type { Tourist } from "../features/tours/tour.ts";
+import type { Tourist } from "../features/every-call/session.ts";
 
 const FIRST_CLIENT = 100;
 

@@ -16,9 +16,9 @@ import { administer } from "./administration.ts";
 import { Lab } from "./lab.ts";
 import { LEASE_TTL_MS } from "../clients/process.ts";
 import { CELLS, cellWith, ledgerOf, NOTE_PREFIX } from "../features/ledger/module.ts";
-import { shop } from "../features/tours/module.ts";
-import { itemsOf } from "../features/tours/tour.ts";
-import { makeAllTours } from "../features/tours/tours.ts";
+import { shop } from "../features/every-call/module.ts";
+import { itemsOf } from "../features/every-call/session.ts";
+import { makeAllTours } from "../features/every-call/every-call.ts";
 
 interface Drill {
   /** The time that it measures. */

@@ -13,7 +13,7 @@ import { sessionStore, type SessionStore } from "../../../../src/integrations/ad
 import { ignoreFault, inModel, says, type Process, type Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { replacing } from "./plans.ts";
-import { MONTH_MS } from "./tours/tour.ts";
+import { MONTH_MS } from "./every-call/session.ts";
 
 const LIMIT = 3;
 

@@ -7,17 +7,17 @@ import { hostile } from "./hostile/hostile.ts";
 import { jobs } from "./jobs/jobs.ts";
 import { ledger } from "./ledger/ledger.ts";
 import { elections, locks } from "./locks.ts";
-import { rushes } from "./rushes.ts";
-import { tours } from "./tours/tours.ts";
+import { rushes } from "./due-together.ts";
+import { tours } from "./every-call/every-call.ts";
 import { transfers } from "./transfers.ts";
 import { twoPhase } from "./two-phase/two-phase.ts";
 import { caches, registry, watches } from "./watches.ts";
-import { families } from "./workflows/families.ts";
+import { families } from "./workflows/children.ts";
 import { revisions } from "./workflows/revisions.ts";
 import { workflows } from "./workflows/workflows.ts";
-import { crowds } from "./crowds.ts";
-import { delays } from "./delays.ts";
-import { seals } from "./seals.ts";
+import { crowds } from "./beyond-limits.ts";
+import { delays } from "./delayed-jobs.ts";
+import { seals } from "./unique-index-rollout.ts";
 import { tables } from "./tables/tables.ts";
 
 /** The features that every profile of the store has, even `calm`. */

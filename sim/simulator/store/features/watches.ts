@@ -11,7 +11,7 @@ import { broken, ignoreFault, LEASE_TTL_MS, says } from "../clients/process.ts";
 import type { Process, Step } from "../clients/process.ts";
 import type { Feature } from "./feature.ts";
 import { owns } from "./lock-checks.ts";
-import { fail } from "./tours/tour.ts";
+import { fail } from "./every-call/session.ts";
 import { hasCopy, isListed, viewOf, type View } from "./watch-checks.ts";
 
 const CACHED = "cached/";

@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { chromium, type Browser, type Page } from "playwright-core";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { simulate } from "../../../../sim/simulate/index.ts";
+import { simulate } from "../../../../sim/user-code/index.ts";
 import { generate } from "../../../../sim/simulator/profiles/generate.ts";
 import { reportHtml } from "../../../../sim/simulator/report/report.ts";
 import type { Outcome } from "../../../../sim/simulator/cluster/outcome.ts";

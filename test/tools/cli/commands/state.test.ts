@@ -18,7 +18,7 @@ import { describeBackup, readBackup, restoreBackup } from "../../../../src/tools
 import { archives } from "../../../formats/definitions.ts";
 import { ROOT } from "../../../formats/recording.ts";
 import { copyOf } from "../../../formats/replicate-recording.ts";
-import { Tally } from "../../../sim/simulate/machines.ts";
+import { Tally } from "../../../sim/user-code/machines.ts";
 import { freePorts, LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../support.ts";
 
 const QUIET = { logger: silentLogger, timeoutMs: LONG_TIMEOUT_MS };

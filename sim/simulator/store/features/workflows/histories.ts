@@ -2,7 +2,7 @@
 
 import type { JobInfo } from "../../../../../src/store/jobs/client/lookups.ts";
 import type { Scene } from "../../clients/process.ts";
-import { TRIPS, type Trip } from "./trips.ts";
+import { TRIPS, type Trip } from "./steps-and-signals.ts";
 
 /** Compares the answer of `get` with the model, and with the results that the attempts of the trip have seen. */
 export function problemOfHistory(

@@ -8,9 +8,9 @@ import type { Process, Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";
 import { tally } from "../jobs/tally.ts";
 import { replacing } from "../plans.ts";
-import { runErrands } from "./errands.ts";
+import { runErrands } from "./steps-without-writes.ts";
 import { problemOfHistory } from "./histories.ts";
-import { checkTrip, PLOTS, shop, SIGNALS, travel, Trip, TRIPS } from "./trips.ts";
+import { checkTrip, PLOTS, shop, SIGNALS, travel, Trip, TRIPS } from "./steps-and-signals.ts";
 
 const PROCESSES = 4;
 const CALL = { timeoutMs: 2000 };

@@ -10,8 +10,17 @@ import {
 import type { ScanOptions } from "../../../../../src/store/keys/protocol/ranges.ts";
 import type { Process } from "../../clients/process.ts";
 import { shop } from "./module.ts";
-import { AMOUNT, dateAt, expect, expectMonth, fail, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
-import type { Tour } from "./tour.ts";
+import {
+  AMOUNT,
+  dateAt,
+  expect,
+  expectMonth,
+  fail,
+  failureOf,
+  itemsOf,
+  MONTH_MS,
+} from "./session.ts";
+import type { Tour } from "./session.ts";
 
 export const values: Tour = async ({ store, clock }, name, signal) => {
   const rows = store.table(name);

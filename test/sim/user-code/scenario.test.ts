@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
-import { scenario, simulate } from "../../../sim/simulate/index.ts";
-import type { ScenarioCluster, SimulationError } from "../../../sim/simulate/index.ts";
+import { scenario, simulate } from "../../../sim/user-code/index.ts";
+import type { ScenarioCluster, SimulationError } from "../../../sim/user-code/index.ts";
 import { defineState, Refusal, type RaftError } from "../../../src/raft/index.ts";
 import { defineModule } from "../../../src/store/modules/protocol/define-module.ts";
 import { Journal } from "../../support/journal.ts";

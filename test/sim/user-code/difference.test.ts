@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { differenceText } from "../../../sim/simulate/difference.ts";
+import { differenceText } from "../../../sim/user-code/difference.ts";
 
 const bytes = (text: string): Uint8Array => Buffer.from(text);
 

@@ -4,9 +4,9 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { isRaftError } from "../../../src/raft/errors.ts";
-import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
-import type { SimulatedClient, SimulateOptions } from "../../../sim/simulate/index.ts";
-import { settingsOf } from "../../../sim/simulate/options.ts";
+import { simulate, SimulationError } from "../../../sim/user-code/index.ts";
+import type { SimulatedClient, SimulateOptions } from "../../../sim/user-code/index.ts";
+import { settingsOf } from "../../../sim/user-code/options.ts";
 import {
   Batcher,
   Capped,

@@ -2,7 +2,7 @@
 
 import * as crypto from "node:crypto";
 import { describe, expect, test } from "vitest";
-import { simulate } from "../../../sim/simulate/index.ts";
+import { simulate } from "../../../sim/user-code/index.ts";
 import { defineModule, workflow } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 

@@ -2,8 +2,8 @@
 // @module-tag slow
 
 import { expect, test } from "vitest";
-import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
-import type { StoreEnd, SimulateStoreOptions } from "../../../sim/simulate/index.ts";
+import { simulate, SimulationError } from "../../../sim/user-code/index.ts";
+import type { StoreEnd, SimulateStoreOptions } from "../../../sim/user-code/index.ts";
 import type { Job } from "../../../src/store/jobs/client/attempt.ts";
 import { workflow } from "../../../src/store/jobs/client/workflow.ts";
 

@@ -8,7 +8,7 @@ import { workflow, type Flow } from "../../../../../src/store/jobs/client/workfl
 import type { AnySignals } from "../../../../../src/store/jobs/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
 import { shop } from "./module.ts";
-import { dateAt, expect, failureOf, MONTH_MS, type Tour, type Tourist } from "./tour.ts";
+import { dateAt, expect, failureOf, MONTH_MS, type Tour, type Tourist } from "./session.ts";
 
 const JOB = { id: "a", maxAttempts: 3, backoff: { baseMs: 10, maxMs: 20 } };
 

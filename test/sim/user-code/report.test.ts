@@ -4,7 +4,7 @@ import { mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { simulate, type SimulationError } from "../../../sim/simulate/index.ts";
+import { simulate, type SimulationError } from "../../../sim/user-code/index.ts";
 import { Hoarder, Tally, workload } from "./machines.ts";
 
 test("the page of simulate shows the run with the violation, or the first run if there is none @slow", async () => {

@@ -3,7 +3,7 @@
 
 import { expect, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
-import { simulate } from "../../../sim/simulate/index.ts";
+import { simulate } from "../../../sim/user-code/index.ts";
 import {
   copy,
   defineState,

@@ -2,8 +2,8 @@
 
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { expect, onTestFinished, test } from "vitest";
-import { watchAwaits, within, type Interruption } from "../../../sim/simulate/service/awaits.ts";
-import type { Task } from "../../../sim/simulate/service/journal.ts";
+import { watchAwaits, within, type Interruption } from "../../../sim/user-code/service/awaits.ts";
+import type { Task } from "../../../sim/user-code/service/journal.ts";
 
 test.each<[string, (promise: Promise<number>) => Promise<unknown>]>([
   ["await", async (promise) => await promise],

@@ -4,9 +4,9 @@
 import assert from "node:assert/strict";
 import nodeCrypto, { randomBytes, randomFillSync, randomInt, randomUUID } from "node:crypto";
 import { expect, test } from "vitest";
-import { Fates } from "../../../sim/simulate/service/fates.ts";
-import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
-import type { SimulateStoreOptions } from "../../../sim/simulate/index.ts";
+import { Fates } from "../../../sim/user-code/service/fates.ts";
+import { simulate, SimulationError } from "../../../sim/user-code/index.ts";
+import type { SimulateStoreOptions } from "../../../sim/user-code/index.ts";
 import { generate } from "../../../sim/simulator/profiles/generate.ts";
 import { defineModule, table } from "../../../src/index.ts";
 import { RaftError } from "../../../src/raft/errors.ts";

@@ -1,7 +1,7 @@
 /** Tests of snapshots that are taken while commands are applied: how many commands there are, and when. */
 
 import { expect, test } from "vitest";
-import { snapshotUnderLoad } from "../../../sim/simulate/state-machine/snapshot-under-load.ts";
+import { snapshotUnderLoad } from "../../../sim/user-code/state-machine/snapshot-under-load.ts";
 import { GoldenLog } from "../../../sim/simulator/safety/ghost.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
 

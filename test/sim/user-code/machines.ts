@@ -1,7 +1,7 @@
 /** State machines for tests of `simulate`: correct ones, and some with typical bugs. */
 
 import type { AppliedCommand, StateMachine } from "../../../src/raft/interfaces/state-machine.ts";
-import type { SimulatedClient } from "../../../sim/simulate/index.ts";
+import type { SimulatedClient } from "../../../sim/user-code/index.ts";
 
 /** A correct state machine. It counts how often each name was proposed, and returns that count. */
 export class Tally implements StateMachine<number, string, number> {

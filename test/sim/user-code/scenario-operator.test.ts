@@ -1,8 +1,8 @@
 import { existsSync } from "node:fs";
 import { expect, expectTypeOf, test } from "vitest";
-import { scenario, simulate } from "../../../sim/simulate/index.ts";
-import type { ScenarioCluster, ScenarioMember } from "../../../sim/simulate/index.ts";
-import type { SimulationError } from "../../../sim/simulate/index.ts";
+import { scenario, simulate } from "../../../sim/user-code/index.ts";
+import type { ScenarioCluster, ScenarioMember } from "../../../sim/user-code/index.ts";
+import type { SimulationError } from "../../../sim/user-code/index.ts";
 import { levelTables, memoryTables, type Tables } from "../../../src/raft/index.ts";
 import { Journal } from "../../support/journal.ts";
 

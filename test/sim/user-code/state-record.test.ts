@@ -1,7 +1,7 @@
 /** The record with which `simulate` finds a read that changes the state. */
 
 import { expect, test } from "vitest";
-import { recordState } from "../../../sim/simulate/state-machine/state-record.ts";
+import { recordState } from "../../../sim/user-code/state-machine/state-record.ts";
 
 function newState() {
   const row = { at: new Date(1), tags: new Set([{ n: 1 }]), bytes: Buffer.of(1), none: undefined };

@@ -3,7 +3,7 @@
 
 import { expect, test } from "vitest";
 import { z } from "zod";
-import { simulate, type DefinitionClient } from "../../../sim/simulate/index.ts";
+import { simulate, type DefinitionClient } from "../../../sim/user-code/index.ts";
 import { defineState, isRaftError, Refusal } from "../../../src/raft/index.ts";
 
 const CALM = { profile: "calm", members: 3, shrinkRuns: 0, seed: 1, callsPerSecond: 10 } as const;

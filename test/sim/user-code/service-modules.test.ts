@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { expect, expectTypeOf, test } from "vitest";
-import { simulate, SimulationError } from "../../../sim/simulate/index.ts";
-import type { SimulateStoreOptions, StoreSeen } from "../../../sim/simulate/index.ts";
+import { simulate, SimulationError } from "../../../sim/user-code/index.ts";
+import type { SimulateStoreOptions, StoreSeen } from "../../../sim/user-code/index.ts";
 import { defineModule, defineQueue, table, type Job } from "../../../src/index.ts";
 import { newBilling, oldBilling } from "../../store/support/billing.ts";
 

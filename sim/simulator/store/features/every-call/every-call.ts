@@ -29,7 +29,7 @@ import {
   windows,
 } from "./keys.ts";
 import { modules, shop } from "./module.ts";
-import { Mismatch, type Tourist } from "./tour.ts";
+import { Mismatch, type Tourist } from "./session.ts";
 import { cancelling, moments, outage, pauses, signals, steps, undoing } from "./workflows.ts";
 import { broken, LAST_RENEWAL_MS, says, type Process, type Step } from "../../clients/process.ts";
 import type { Feature } from "../feature.ts";

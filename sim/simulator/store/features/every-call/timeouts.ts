@@ -4,7 +4,7 @@ import type { CallOptions } from "../../../../../src/raft/client/options.ts";
 import { isRaftError } from "../../../../../src/raft/errors.ts";
 import { Scope } from "../../../../../src/raft/util/scope.ts";
 import { shop } from "./module.ts";
-import { expect, failureOf, itemsOf, MONTH_MS, type Tour } from "./tour.ts";
+import { expect, failureOf, itemsOf, MONTH_MS, type Tour } from "./session.ts";
 
 export const timeouts: Tour = async ({ store, clock, rng }, name, signal) => {
   const [rows, queue] = [store.table<number>(name), store.queue<number>(name)];

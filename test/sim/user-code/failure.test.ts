@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { SimulationError } from "../../../sim/simulate/failure.ts";
-import { NEVER } from "../../../sim/simulate/settles.ts";
+import { SimulationError } from "../../../sim/user-code/failure.ts";
+import { NEVER } from "../../../sim/user-code/settles.ts";
 
 function hintOf(property: string, text: string = "something is wrong"): string | undefined {
   const violation = { property, text, node: undefined, step: 1, timeUs: 1 };

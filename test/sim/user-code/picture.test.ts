@@ -1,7 +1,7 @@
 /**
  * Makes the picture in `docs/guides/test-state-machine.md`, which shows how the simulator finds a bug in a state machine:
  *
- *     PICTURE=docs/images/simulation-report.png npx vitest run test/sim/simulate/picture.test.ts
+ *     PICTURE=docs/images/simulation-report.png npx vitest run test/sim/user-code/picture.test.ts
  */
 
 import { mkdtemp, rm } from "node:fs/promises";
@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
-import { scenario } from "../../../sim/simulate/index.ts";
+import { scenario } from "../../../sim/user-code/index.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/index.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../support/chromium.ts";
 

@@ -2,8 +2,8 @@
 // @module-tag slow
 
 import { expect, test } from "vitest";
-import { simulate } from "../../../sim/simulate/index.ts";
-import type { SimulatedProcess, SimulateStoreOptions } from "../../../sim/simulate/index.ts";
+import { simulate } from "../../../sim/user-code/index.ts";
+import type { SimulatedProcess, SimulateStoreOptions } from "../../../sim/user-code/index.ts";
 import { workflow, type Flow } from "../../../src/store/jobs/client/workflow.ts";
 
 type Main = (flow: Flow, process: SimulatedProcess<string[]>) => unknown;

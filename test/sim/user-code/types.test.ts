@@ -2,7 +2,7 @@
 
 import { expect, expectTypeOf, test } from "vitest";
 import { z } from "zod";
-import { scenario, simulate, type DefinitionClient } from "../../../sim/simulate/index.ts";
+import { scenario, simulate, type DefinitionClient } from "../../../sim/user-code/index.ts";
 import { defineState } from "../../../src/raft/index.ts";
 
 const v1 = defineState({

@@ -2,8 +2,17 @@
 
 import { defineModule, table } from "../../../../../src/store/modules/protocol/define-module.ts";
 import type { ScanOptions } from "../../../../../src/store/keys/protocol/ranges.ts";
-import { AMOUNT, dateAt, expect, expectMonth, fail, failureOf, itemsOf, MONTH_MS } from "./tour.ts";
-import type { Tour } from "./tour.ts";
+import {
+  AMOUNT,
+  dateAt,
+  expect,
+  expectMonth,
+  fail,
+  failureOf,
+  itemsOf,
+  MONTH_MS,
+} from "./session.ts";
+import type { Tour } from "./session.ts";
 
 export const shop = defineModule("shop", {
   tables: { stock: table(AMOUNT), orders: table<{ at: Date }>(), shelves: table<number>() },

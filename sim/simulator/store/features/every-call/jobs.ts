@@ -7,7 +7,7 @@ import type { Queue } from "../../../../../src/store/jobs/client/queue.ts";
 import type { JobState } from "../../../../../src/store/protocol/results.ts";
 import { defineQueue } from "../../../../../src/store/jobs/protocol/define-queue.ts";
 import { withoutFrames } from "../../clients/process.ts";
-import { AMOUNT, dateAt, expect, failureOf, itemsOf, MONTH_MS, type Tour } from "./tour.ts";
+import { AMOUNT, dateAt, expect, failureOf, itemsOf, MONTH_MS, type Tour } from "./session.ts";
 
 export const settings: Tour = async ({ store }, name) => {
   const queue = store.queue(name);
