@@ -6,7 +6,9 @@ import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
-const PARTS = ["raft/", "store/", "tools/", "simulator/"];
+/** The folders whose entries have rows of their own. */
+const PARTS = ["raft/", "replicate/", "store/", "integrations/", "tools/", "simulator/"];
+const LIBRARY = ["raft/", "replicate/", "tables/", "migrations/", "core/"];
 
 interface Source {
   readonly path: string;
@@ -63,7 +65,19 @@ interface Row {
 const quoted = (text = ""): string[] =>
   [...text.matchAll(/`([^`]+)`/g)].map(([, name = ""]) => name);
 
-const BASE = "`codec/`, `util/`, `interfaces/`, types of `core/`";
+const BASE = "`raft/codec/`, `raft/util/`, `raft/interfaces/`, types of `core/`";
+
+const FEATURES = quoted(
+  /^\| feature \|.*\n(?:\|.*\n)+/m.exec(readFileSync(join(root, "src/README.md"), "utf8"))?.[0],
+).filter((name) => name.startsWith("store/"));
+
+/** Returns the path that a file of a feature would have in the folder of its layer. */
+function inLayer(path: string): string {
+  const feature = FEATURES.find((each) => path.startsWith(`src/${each}`));
+  return feature === undefined
+    ? path
+    : path.replace(feature, "store/").replace(/^(src\/store\/\w+)\.ts$/, "$1/index.ts");
+}
 
 /** Reads the tables of folders in a README, from the top layer down. Their last column says what each folder may import. */
 function layoutOf(folder: string): readonly Row[] {
@@ -72,14 +86,14 @@ function layoutOf(folder: string): readonly Row[] {
     .flatMap(([, table = ""]) => table.trimEnd().split("\n"))
     .map((line) => line.split("|").map((cell) => cell.trim()))
     .map(([, names, , , allowed = ""]) => {
-      const [values, types] = allowed.replace("the base", BASE).split("types of ");
-      // A folder of `raft/` or `store/` names its neighbours without that part.
-      const [part = ""] = /(?<=^`)(?:raft|store)\//.exec(names ?? "") ?? [];
-      const whole = (name: string): string => (name.startsWith("raft/") ? name : part + name);
+      const [values, types] = allowed
+        .replace("the base", BASE)
+        .replace("the library", LIBRARY.map((name) => `\`${name}\``).join())
+        .split("types of ");
       return {
         names: quoted(names),
-        mayImport: quoted(values).map(whole),
-        mayImportTypes: quoted(types).map(whole),
+        mayImport: quoted(values),
+        mayImportTypes: quoted(types),
         mayImportEntryPoints: allowed.includes("the entry points"),
       };
     });
@@ -89,7 +103,7 @@ function layoutOf(folder: string): readonly Row[] {
 describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) => {
   const rows = layoutOf(folder);
   const isIn = (names: readonly string[], path: string): boolean =>
-    names.some((name) => path.startsWith(`${folder}/${name}`));
+    names.some((name) => inLayer(path).startsWith(`${folder}/${name}`));
   const rowOf = (path: string): number => rows.findIndex(({ names }) => isIn(names, path));
   const entriesIn = (part: string): string[] =>
     readdirSync(join(root, folder, part), { withFileTypes: true })
@@ -98,7 +112,7 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
 
   test("the table of folders lists all folders and files, and no others", () => {
     // A part of a folder can have a row of its own, if it may import more.
-    const all = rows.flatMap(({ names }) => names);
+    const all = rows.flatMap(({ names }) => names).concat(folder === "src" ? FEATURES : []);
     const outer = all.filter((name) => !all.some((each) => each !== name && name.startsWith(each)));
     expect(outer.toSorted()).toEqual(
       entriesIn("")
@@ -128,7 +142,7 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
       if (row === undefined || !target.startsWith(`${folder}/`)) return false;
       if (isIn(row.names, target)) return true;
       if (row.mayImportEntryPoints && ENTRY_POINTS.includes(target)) return true;
-      if (target === "src/raft/errors.ts") return !row.names.includes("raft/core/");
+      if (target === "src/raft/errors.ts") return !row.names.includes("core/");
       return isIn(row.mayImport, target) || (isType && isIn(row.mayImportTypes, target));
     };
     const wrong = sourcesIn(folder).flatMap((source) =>
@@ -140,13 +154,12 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
   });
 });
 
-test.each([
-  ["raft", /^src\/raft\//],
-  ["store", /^src\/(raft|store)\//],
-])("%s/ imports nothing from the parts above it, whatever the table says", (part, allowed) => {
+const OF_LIBRARY = new RegExp(`^src/(?:${LIBRARY.join("|")})`);
+
+test.each(LIBRARY)("%s imports nothing of the store, whatever the table says", (part) => {
   const wrong = sourcesIn(`src/${part}`).flatMap((source) =>
     importsOf(source)
-      .filter(({ target }) => !allowed.test(target))
+      .filter(({ target }) => !OF_LIBRARY.test(target))
       .map(({ target }) => `${source.path} -> ${target}`),
   );
   expect(wrong).toEqual([]);
@@ -168,16 +181,22 @@ test("the store uses of Raft only public names, codecs, helpers, and exactly the
   const namesOf = (paths: readonly string[]): string[] =>
     all.filter(({ path }) => paths.includes(path)).flatMap(namesIn);
   const isPublic = new Set(
-    namesOf(ENTRY_POINTS.filter((path) => /^src\/(?:index|raft|store\/testing)/.test(path))),
+    namesOf(ENTRY_POINTS.filter((path) => /^src\/(?:index|raft|core|store\/testing)/.test(path))),
   );
-  const used = sourcesIn("src/store")
+  const used = ["src/store", "src/integrations", "src/migrations/store"]
+    .flatMap(sourcesIn)
     .flatMap(namesIn)
     .filter(
-      (name) => /^src\/raft\/(?!codec\/|util\/|errors\.ts)/.test(name) && !isPublic.has(name),
+      (name) =>
+        OF_LIBRARY.test(name) &&
+        !/^src\/(?:raft\/(?:codec\/|util\/|errors)|migrations\/store)/.test(name) &&
+        !isPublic.has(name),
     );
 
   expect([...new Set(used)].toSorted()).toEqual(namesOf(["src/raft/extensions.ts"]).toSorted());
 });
+
+const isState = (path: string): boolean => inLayer(path).startsWith("src/store/state/");
 
 test("the replicated state and the code that it loads reach no clock, logger, timer, randomness or time zone", () => {
   const forbidden =
@@ -185,7 +204,7 @@ test("the replicated state and the code that it loads reach no clock, logger, ti
   const impure =
     /\b(Date\.now|Date\(\)|Intl|toLocale|localeCompare|Math\.random|set(Timeout|Interval|Immediate)|new Promise|(performance|process|console)\.)|random(UUID|Int|Bytes)|node:(?!buffer|crypto|net|util|zlib)/;
   const all = new Map(sourcesIn("src").map((source) => [source.path, source]));
-  const reached = new Set(sourcesIn("src/store/state").map(({ path }) => path));
+  const reached = new Set([...all.keys()].filter(isState));
   const wrong: string[] = [];
   // The loop also visits the paths that it adds.
   for (const path of reached) {
@@ -193,7 +212,7 @@ test("the replicated state and the code that it loads reach no clock, logger, ti
     const [found] = impure.exec(withoutComments(source.text)) ?? [];
     if (found !== undefined) wrong.push(`${path}: ${found}`);
     for (const { target, isType } of importsOf(source)) {
-      if (isType && !path.startsWith("src/store/state/")) continue;
+      if (isType && !isState(path)) continue;
       if (forbidden.test(target)) wrong.push(`${path} -> ${target}`);
       else if (!isType) reached.add(target);
     }

@@ -19,12 +19,8 @@ import type {
 import { stateMachineOf } from "../../src/replicate/definition/json-state.ts";
 import type { StateReadOptions } from "../../src/replicate/member/options.ts";
 import { callRules, checkOptions, group } from "../../src/raft/util/check-options.ts";
-import {
-  isObject,
-  optional,
-  throwIfInvalid,
-  trueOrFalse,
-} from "../../src/raft/util/check-options.ts";
+import { isObject } from "../../src/raft/util/objects.ts";
+import { optional, throwIfInvalid, trueOrFalse } from "../../src/raft/util/check-options.ts";
 import { bareRead, isKept, NamedCall, type DefinitionCalls } from "./operation.ts";
 import type {
   CustomOptions,

@@ -14,7 +14,6 @@ import type {
 import {
   anyFunction,
   integer,
-  isObject,
   listOf,
   must,
   oneOf,
@@ -23,6 +22,7 @@ import {
   validateOptions,
   type Rules,
 } from "../../src/raft/util/check-options.ts";
+import { isObject } from "../../src/raft/util/objects.ts";
 import type {
   AppliedCommand,
   LedCluster,

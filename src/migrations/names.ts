@@ -1,6 +1,6 @@
 /** Renames the fields that the preview has stored under other names. Data with the current names stays as it is. */
 
-import { isObject } from "../raft/util/check-options.ts";
+import { isObject } from "../raft/util/objects.ts";
 
 /** The current name for each earlier one. */
 export type Renames = Readonly<Record<string, string>>;

@@ -7,7 +7,8 @@
 import { crc32 } from "node:zlib";
 import { readUint32 } from "../raft/codec/bytes.ts";
 import { RaftError } from "../raft/errors.ts";
-import { format, throwIfInvalid } from "../raft/util/check-options.ts";
+import { format } from "../raft/util/format.ts";
+import { throwIfInvalid } from "../raft/util/check-options.ts";
 import { arrayFrom, decode, encode, malformed } from "../raft/codec/msgpack.ts";
 import { BlockReader, encodeBlocks, readingSnapshot } from "../raft/codec/blocks.ts";
 import { compareText } from "../raft/codec/text.ts";

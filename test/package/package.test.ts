@@ -171,11 +171,11 @@ describe("the code that a program loads", () => {
     "native code": /\.node$/,
     simulator: /^dist\/sim\//,
     benchmark: /^dist\/bench\//,
-    library: /^dist\/src\/raft\/((core|node|cluster|storage|tables)\/|util\/metrics)/,
-    member: /^dist\/src\/(raft\/server|store\/(member|state|metrics|embed\/member))/,
-    "two-phase commit": /^dist\/src\/store\/two-phase\//,
-    adapters: /^dist\/src\/store\/adapters\//,
-    tracing: /\/@?opentelemetry\/|\/client\/traces\./,
+    library: /^dist\/src\/(core\/|tables\/|raft\/((node|cluster|storage)\/|util\/metrics))/,
+    member: /^dist\/src\/(raft\/server|store\/((\w+\/)?(member|state)\b|metrics|embed\/member))/,
+    "two-phase commit": /^dist\/src\/integrations\/two-phase\//,
+    adapters: /^dist\/src\/integrations\/adapters\//,
+    tracing: /\/@opentelemetry\/|\/integrations\/traces\/|\/client\/traces\./,
     store: /^dist\/src\/store\//,
   };
 

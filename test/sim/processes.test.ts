@@ -61,7 +61,7 @@ test("quorate sim shrinks a violation, writes below the current folder, and prin
   // In this copy of the package, a single member counts as a majority.
   const program = await installedCopy();
   // The name of a bundle depends on the sizes of its modules.
-  const core = join(dirname(program), "../../raft/core");
+  const core = join(dirname(program), "../../core");
   for (const path of (await readdir(core)).map((name) => join(core, name)))
     await writeFile(path, (await readFile(path, "utf8")).replace("Math.floor(count / 2) + 1", "1"));
   const cwd = await temporaryFolder();

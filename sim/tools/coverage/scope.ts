@@ -21,7 +21,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/storage/log/file-folder.ts",
     "raft/storage/log/file-thread.ts",
     "raft/storage/log/inspection.ts",
-    "tables/leveldb/level",
+    "tables/leveldb/",
     "raft/util/folders.ts",
   ],
   "threads, processes, their data folders and the real clock": [
@@ -43,7 +43,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/util/typed-text.ts",
   ],
   "HTTP, metrics, and the clients of other software": [
-    "integrations/",
+    "integrations/index.ts",
     "integrations/adapters/index.ts",
     "integrations/adapters/keyv.ts",
     "integrations/adapters/socket-io.ts",
@@ -61,7 +61,6 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
   "the data of earlier builds, such as the commands that `replicate` has logged in 0.4.0": [
     "migrations/",
     "replicate/member/earlier-log.ts",
-    "migrations/store/",
   ],
   "the command line and its page": ["tools/", "store/state/snapshot-records.ts"],
   "helpers for the tests of users": [

@@ -10,7 +10,7 @@ import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { durableTables } from "../../../src/tables/durable.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
 import { askingTwice, withTimeAndRandom } from "../../../src/store/testing/replaced-globals.ts";
-import { isObject } from "../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../src/raft/util/objects.ts";
 import type {
   Application,
   ApplicationMember,

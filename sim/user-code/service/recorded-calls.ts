@@ -1,7 +1,7 @@
 /** Writes the calls that a user's code makes on `db` into the journal, and its locks. */
 
 import { messageOf } from "../../../src/raft/errors.ts";
-import { isObject } from "../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../src/raft/util/objects.ts";
 import { LockHandle } from "../../../src/store/locks/client/locks.ts";
 import { runningNow, within, type Running } from "./awaits.ts";
 import type { Activity, Journal } from "./journal.ts";

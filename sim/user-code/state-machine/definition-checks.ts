@@ -12,7 +12,7 @@ import type {
 import { bufferOf, hasMark, linesOf, partOf } from "../../../src/replicate/definition/entries.ts";
 import type { Machine } from "../../../src/replicate/definition/machine.ts";
 import { toText } from "../../../src/raft/codec/values.ts";
-import { format } from "../../../src/raft/util/check-options.ts";
+import { format } from "../../../src/raft/util/format.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
 import type { SeenRun } from "../../simulator/raft/runs.ts";
 import { callText, IN_FULL, isBareRead, NamedCall, requestText } from "../operation.ts";

@@ -16,7 +16,7 @@ import type { Ghost, NodeView } from "../../simulator/safety/ghost.ts";
 import { checkCommitted } from "../../simulator/safety/applied.ts";
 import { innerOf, stateText } from "./definition-checks.ts";
 import { fromText } from "../../../src/raft/codec/values.ts";
-import { isObject } from "../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../src/raft/util/objects.ts";
 import { differenceText, pathDifference } from "../difference.ts";
 import { digestOf } from "./digest.ts";
 import { kept, valueText, type CustomOperation } from "../operation.ts";

@@ -7,7 +7,7 @@
 
 import { isDate, isMap, isSet, isUint8Array } from "node:util/types";
 import { base64Of, stepOf } from "../../../src/raft/codec/values.ts";
-import { isObject } from "../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../src/raft/util/objects.ts";
 import { valueText } from "../operation.ts";
 
 interface Parts {

@@ -1,7 +1,8 @@
 /** The store for express-session and @fastify/session. A request that changes nothing usually writes nothing, and no request undoes a logout. */
 
 import { systemClock, type Clock } from "../../raft/interfaces/clock.ts";
-import { checkOptions, integer, isObject } from "../../raft/util/check-options.ts";
+import { checkOptions, integer } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";
 import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
 import { Order } from "./order.ts";

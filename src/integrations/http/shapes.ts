@@ -11,7 +11,9 @@ import {
   textOf,
 } from "../../store/protocol/plain-data.ts";
 import { orInvalid, type PlainValue } from "../../store/protocol/values.ts";
-import { format, isObject, oneOf, type Rule, objectFrom } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
+import { isObject, objectFrom } from "../../raft/util/objects.ts";
+import { oneOf, type Rule } from "../../raft/util/check-options.ts";
 
 /** A JSON Schema in the dialect of OpenAPI 3.1. */
 export type Schema = Readonly<Record<string, unknown>>;

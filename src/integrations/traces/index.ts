@@ -7,7 +7,7 @@
 
 import * as otel from "@opentelemetry/api";
 import type { Attributes, Context, Span, SpanOptions } from "@opentelemetry/api";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { version } from "../../raft/util/environment.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";
 import { givenNameOf } from "../../store/jobs/client/journal.ts";

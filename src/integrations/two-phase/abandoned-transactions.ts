@@ -6,7 +6,8 @@
 import { messageOf, RaftError } from "../../raft/errors.ts";
 import { twoPhaseChannel } from "../../store/protocol/events.ts";
 import type { MonitoringEvents } from "../../raft/util/diagnostics-channels.ts";
-import { abortSignal, checkOptions, format, integer } from "../../raft/util/check-options.ts";
+import { abortSignal, checkOptions, integer } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { Scope } from "../../raft/util/scope.ts";
 import type { ClientLeases } from "../../store/leases/client/leases.ts";

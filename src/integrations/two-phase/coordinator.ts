@@ -7,12 +7,12 @@ import {
   anyFunction,
   callRules,
   checkOptions,
-  format,
   hasMethods,
   identifier,
-  isObject,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import type { CallOptions } from "../../raft/client/options.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
 import { twoPhaseChannel } from "../../store/protocol/events.ts";

@@ -5,7 +5,7 @@
 
 import type { EventEmitter } from "node:events";
 import { RaftError } from "../../raft/errors.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 
 const ENDS_TRANSACTION =
   /(?:^|;)\s*(commit|end|abort|prepare\s+transaction|rollback(?!\s+(?:(?:work|transaction)\s+)?to\b))\b/i;

@@ -3,7 +3,8 @@
 import { randomBytes } from "node:crypto";
 import { messageOf, RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
-import { hasMethods, isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { hasMethods, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { onAbort, pause, Scope } from "../../raft/util/scope.ts";
 import { Guard } from "./postgres-guard.ts";
 import type { TwoPhaseParticipant } from "./participant.ts";

@@ -22,7 +22,7 @@ import { observed, readable } from "../../replicate/definition/commands.ts";
 import { copyOf, fromText, kindOf } from "../../raft/codec/values.ts";
 import { RaftError } from "../../raft/errors.ts";
 import type { AppliedCommand } from "../../raft/interfaces/state-machine.ts";
-import { putField } from "../../raft/util/check-options.ts";
+import { putField } from "../../raft/util/objects.ts";
 import { privateText } from "../../raft/util/logging.ts";
 import { isRefusal } from "../../raft/util/refusal.ts";
 import type { OldState } from "./old-state.ts";

@@ -15,7 +15,7 @@ import { observed, readable } from "../../replicate/definition/commands.ts";
 import { copyOf, fromText, kindOf } from "../../raft/codec/values.ts";
 import { RaftError } from "../../raft/errors.ts";
 import type { AppliedCommand } from "../../raft/interfaces/state-machine.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { isRefusal } from "../../raft/util/refusal.ts";
 import { oldResultLine } from "./command-replay.ts";
 import { OLD_FORMAT } from "./old-snapshots.ts";

@@ -24,13 +24,8 @@ import type {
 import { resultFor, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import type { MachineOf } from "../../replicate/definition/json-state.ts";
-import {
-  callRules,
-  checkOptions,
-  format,
-  identifier,
-  throwIfInvalid,
-} from "../util/check-options.ts";
+import { callRules, checkOptions, identifier, throwIfInvalid } from "../util/check-options.ts";
+import { format } from "../util/format.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
 import { read, watch } from "./queries.ts";

@@ -15,7 +15,7 @@ import { whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { SpaceReport } from "../interfaces/transport.ts";
 import { ENTRY_HEADER_BYTES } from "../codec/log-entries.ts";
-import { sizeOf } from "../util/check-options.ts";
+import { sizeOf } from "../util/format.ts";
 import { warningEvery } from "../util/logging.ts";
 import type { Handlers, Host, Part, PartSettings } from "./part.ts";
 

@@ -7,7 +7,7 @@
 // service, and the native decoder (msgpackr-extract 3.0.7) can return wrong texts while another thread loads it.
 import { Packr as ExportedPackr } from "msgpackr/index-no-eval";
 import { RaftError } from "../errors.ts";
-import { isObject } from "../util/check-options.ts";
+import { isObject } from "../util/objects.ts";
 
 /** With `ssr.noExternal`, the development server of Vite 8 runs that UMD file as an ES module. The file then sets a global variable instead. */
 const Packr = ExportedPackr ?? Reflect.get(globalThis, "msgpackr").Packr;

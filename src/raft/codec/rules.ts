@@ -5,7 +5,9 @@
  */
 
 import { messageOf } from "../errors.ts";
-import { anything, format, integer, isObject, must, NO_PROBLEMS } from "../util/check-options.ts";
+import { anything, integer, must, NO_PROBLEMS } from "../util/check-options.ts";
+import { format } from "../util/format.ts";
+import { isObject } from "../util/objects.ts";
 import type { Rule, Rules } from "../util/check-options.ts";
 import { arrayFrom, malformed } from "./msgpack.ts";
 

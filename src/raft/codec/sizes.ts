@@ -2,7 +2,7 @@
 
 import { getHeapStatistics } from "node:v8";
 import { rejection } from "../errors.ts";
-import { isObject } from "../util/check-options.ts";
+import { isObject } from "../util/objects.ts";
 import { MAX_DEPTH, toText, withoutView } from "./values.ts";
 
 /** Maximum size in bytes of an input, a result and a remote answer, which must fit into a frame. */

@@ -7,7 +7,7 @@
 
 import { inspect } from "node:util";
 import { isDate, isProxy } from "node:util/types";
-import { isObject, listFor, putField } from "../util/check-options.ts";
+import { isObject, listFor, putField } from "../util/objects.ts";
 
 type Fields = Record<string, unknown>;
 

@@ -1,7 +1,7 @@
 /** Calls the option `whileLeading`, and proposes the commands that it returns. */
 
 import { messageOf } from "../errors.ts";
-import { format } from "../util/check-options.ts";
+import { format } from "../util/format.ts";
 import type { CompletionHandler } from "../interfaces/results.ts";
 import type { AnyDriver } from "./driver.ts";
 import { applyError } from "./failures.ts";

@@ -8,7 +8,7 @@ import { has, membersOf } from "../../core/membership.ts";
 import { configurationOf } from "../../core/state.ts";
 import { transferTargetOf } from "../../core/transfer.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
-import { format } from "../util/check-options.ts";
+import { format } from "../util/format.ts";
 import { NodeCall, type Waiters } from "./call.ts";
 import type { AnyDriver } from "./driver.ts";
 import type { Settings } from "./options.ts";

@@ -31,15 +31,15 @@ import type { PeerIdentity } from "../interfaces/transport.ts";
 import {
   checkOptions,
   duplicatesIn,
-  format,
   memberAddress,
-  isObject,
   memberName,
   must,
   throwIfInvalid,
   trueOrFalse,
   validateOptions,
 } from "../util/check-options.ts";
+import { format } from "../util/format.ts";
+import { isObject } from "../util/objects.ts";
 import {
   describeChange,
   describeObstacle,

@@ -6,25 +6,25 @@ import {
   anyFunction,
   anything,
   duplicatesIn,
-  format,
   group,
   hasMethods,
   hostAndPort,
   memberAddress,
   identifier,
   integer,
-  isObject,
   listOf,
   memberName,
   must,
   oneOf,
   optional,
-  spreadGroupsIn,
   stateMachineRule,
   throwIfInvalid,
   validateOptions,
   withDefaults,
 } from "../util/check-options.ts";
+import { format } from "../util/format.ts";
+import { isObject } from "../util/objects.ts";
+import { spreadGroupsIn } from "../util/spread-groups.ts";
 import type { Defaulted, Rules } from "../util/check-options.ts";
 import type { Storage } from "../interfaces/storage.ts";
 import type { Discover, Transport } from "../interfaces/transport.ts";

@@ -9,7 +9,7 @@ import { clusterUidOf, configurationOf, type RaftState } from "../../core/state.
 import type { NodeId } from "../../core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection, type RaftErrorCode } from "../errors.ts";
 import type { Repaired, Verification } from "../interfaces/verification.ts";
-import { format } from "../util/check-options.ts";
+import { format } from "../util/format.ts";
 import type { Applier } from "./applier.ts";
 import { bytesOf } from "./snapshots/taker.ts";
 import { inChunks } from "../interfaces/storage.ts";

@@ -7,7 +7,7 @@ import { isDate } from "node:util/types";
 import { MAX_DATA_DEPTH, readData } from "../codec/msgpack-reader.ts";
 import { detached, encode, malformed } from "../codec/msgpack.ts";
 import { isStackOverflow } from "../errors.ts";
-import { isObject } from "../util/check-options.ts";
+import { isObject } from "../util/objects.ts";
 import { MAX_CLIENT_FRAME_BYTES } from "./responses.ts";
 
 /**

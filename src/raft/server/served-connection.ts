@@ -17,7 +17,7 @@ import type { CompletionHandler } from "../interfaces/results.ts";
 import { arrayFrom, naturalFrom, roughSizeOf } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { atLimit, type Bounds } from "../util/bounds.ts";
-import { isObject } from "../util/check-options.ts";
+import { isObject } from "../util/objects.ts";
 import { BackupReceiver, noUpload } from "./backup-receiver.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { CommandQueue } from "./command-queue.ts";

@@ -12,11 +12,11 @@ import {
   anyFunction,
   checkOptions,
   hasMethods,
-  spreadGroup,
   stateMachineRule,
   throwIfInvalid,
   type Rules,
 } from "../util/check-options.ts";
+import { spreadGroup } from "../util/spread-groups.ts";
 import { ServedConnection } from "./served-connection.ts";
 import { ClientServer, type ClientHost, type ClientServerOptions } from "./server.ts";
 import { sessionLimitsOf, sessionRules, withSessions, type SessionOptions } from "./sessions.ts";

@@ -3,9 +3,10 @@
  * object has a table with one rule per option.
  */
 
-import { inspect } from "node:util";
 import { rejection } from "../errors.ts";
 import { addressFrom, expectedAddress, isReachable, isWildcard } from "./address.ts";
+import { format } from "./format.ts";
+import { isObject } from "./objects.ts";
 
 /** Returns one sentence for each problem with the value of the option `name`. */
 export interface Rule<Value = unknown> {
@@ -213,100 +214,6 @@ export const reachable: Rule = (name, value) =>
   must(expectedAddress(value), isReachable)(name, value);
 
 export const abortSignal: Rule = hasMethods("addEventListener", "removeEventListener");
-
-/** Formats a value for an error message. */
-export function format(value: unknown): string {
-  if (typeof value === "string") return JSON.stringify(value);
-  const text = inspect(value, { depth: 0, breakLength: Infinity });
-  if (!isObject(value) || !(Symbol.for("nodejs.util.inspect.custom") in value)) return text;
-  // A class with its own `inspect` can look like a valid value, so add its name. Prefer the tag, because bundlers shorten class names.
-  const name = String(Reflect.get(value, Symbol.toStringTag) ?? value.constructor?.name);
-  return text.includes(name) || ArrayBuffer.isView(value) ? text : `${name}(${text})`;
-}
-
-export function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null;
-}
-
-/** Below this index, V8 stores an object's numeric keys in an array, even if most of that array is empty. */
-const FAR_INDEX = 5000;
-const ORDINARY = { writable: true, enumerable: true, configurable: true };
-
-/**
- * Sets a field of a new object, also one that is named `__proto__`. All code that decodes or copies a value must use it: an assignment, a
- * spread, `Object.fromEntries` and `structuredClone` each need 12 KB for `{ 1000: 1 }`. `JSON.parse` does not have this fault.
- *
- * `count` is the number of earlier fields. More fields allow a larger gap, so that V8 does not convert a dense object at each field.
- */
-export function putField(item: object, key: string, value: unknown, count: number): void {
-  if (key.charCodeAt(0) <= 57 && Number(key) > 4 + 16 * count) prepareGap(item, Number(key));
-  if (key !== "__proto__") (item as Record<string, unknown>)[key] = value;
-  else Object.defineProperty(item, key, { value, ...ORDINARY });
-}
-
-/** Makes V8 use a hash table for the numbers of an object, until they are dense. */
-function prepareGap(item: object, index: number): void {
-  if (index >= FAR_INDEX || FAR_INDEX in item || Array.isArray(item)) return;
-  if (Reflect.set(item, FAR_INDEX, 0)) Reflect.deleteProperty(item, FAR_INDEX);
-}
-
-/** Like `Object.fromEntries`, with `putField`. */
-export function objectFrom(
-  entries: readonly (readonly [string, unknown])[],
-): Record<string, unknown> {
-  const item = {};
-  entries.forEach(([key, value], at) => putField(item, key, value, at));
-  return item;
-}
-
-/** Like `{ ...item }`, with `putField`. `first` is the name of the first field, which is a number if any name is. */
-export function shallowCopy(item: object, first = "none"): Record<string, unknown> {
-  if (first.charCodeAt(0) > 57) return { ...item };
-  const copy = {};
-  Object.keys(item).forEach((key, at) => putField(copy, key, Reflect.get(item, key), at));
-  for (const key of Object.getOwnPropertySymbols(item))
-    Reflect.set(copy, key, Reflect.get(item, key));
-  return copy;
-}
-
-/** Returns an array to be filled with `length` items. `[]` would reserve room for 17 at its first item. */
-export function listFor(length: number): unknown[] {
-  // oxlint-disable-next-line unicorn/no-new-array -- `Array.from` is much slower.
-  return new Array<unknown>(Math.min(length, 16));
-}
-
-/** Description of the symbols that mark a `SpreadGroup`. It is compared as text, because two copies of the package can be loaded. */
-const MARK = "quorate.spread";
-
-/**
- * Options that belong together, and that a caller spreads into the options of a node: `{ ...options, ...withClients(stateMachine) }`. A later
- * property replaces an earlier one without a trace. So each group has a symbol of its own, which is spread with it.
- */
-export interface SpreadGroup {
-  /** The function that has returned the options. */
-  readonly source: string;
-  readonly options: Readonly<Record<string, unknown>>;
-}
-
-/** Returns the same options with a mark that `spreadGroupsIn` finds. */
-export function spreadGroup<Options extends object>(source: string, options: Options): Options {
-  return { ...options, [Symbol(MARK)]: { source, options } };
-}
-
-/** Returns the groups that were spread into `options`, in their order. */
-export function spreadGroupsIn(options: object): readonly SpreadGroup[] {
-  return Object.getOwnPropertySymbols(options)
-    .filter(({ description }) => description === MARK)
-    .map((mark) => Reflect.get(options, mark) as SpreadGroup);
-}
-
-/** Returns a number of bytes as text, such as 34 MB. */
-export function sizeOf(bytes: number): string {
-  const units = ["B", "kB", "MB", "GB", "TB"];
-  const at = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(1, bytes)) / 3));
-  const value = bytes / 1000 ** at;
-  return `${value < 9.95 && at > 0 ? value.toFixed(1) : Math.round(value)} ${units[at]}`;
-}
 
 /** The name of a member. Ids in the log consist of the name, a slash and the storage id. */
 export const memberName: Rule = must(

@@ -1,7 +1,7 @@
 /** The error with which a user's command says no. */
 
 import { isError } from "../errors.ts";
-import { format } from "./check-options.ts";
+import { format } from "./format.ts";
 
 /**
  * Refuses a command. Throw it in the command, and the call rejects with a copy, which `isRefusal` recognizes.

@@ -1,7 +1,8 @@
 /** Checks data with the schema of an application. `apply` never does this. */
 
 import { rejection, type DataIssue, type RaftError } from "../errors.ts";
-import { isObject, must, throwIfInvalid } from "./check-options.ts";
+import { isObject } from "./objects.ts";
+import { must, throwIfInvalid } from "./check-options.ts";
 import { isPromise } from "./promises.ts";
 
 /** A schema of zod, valibot, ArkType or any other library that follows https://standardschema.dev, version 1. It must be synchronous. */

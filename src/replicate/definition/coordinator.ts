@@ -9,7 +9,7 @@ import type { LedCluster } from "../../raft/interfaces/state-machine.ts";
 import type { Announcer, LedMember, LedMembers } from "../../raft/interfaces/extension.ts";
 import type { MachineHost, Supervised } from "../../raft/interfaces/extension.ts";
 import type { DefinitionStatus } from "../../raft/interfaces/members.ts";
-import { format } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
 import { describeThrown, errorLine, MARK } from "./commands.ts";
 import { MAX_VALUE_BYTES, outlineOf, type AnyDefinition, type Outline } from "./definition.ts";
 import { encodeStart } from "./entries.ts";

@@ -2,16 +2,16 @@
 
 import { isAsyncFunction } from "node:util/types";
 import { messageOf, RaftError, rejection } from "../../raft/errors.ts";
+import { format } from "../../raft/util/format.ts";
 import {
-  format,
   group,
   identifier,
   integer,
-  isObject,
   must,
   type Rule,
   type Rules,
 } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { parserFor, schemaRule } from "../../raft/util/schemas.ts";
 import type { InputOf, OutputOf, Parse, StandardSchema } from "../../raft/util/schemas.ts";
 import { isCommandName, NAME_RULE } from "./commands.ts";

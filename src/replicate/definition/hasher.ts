@@ -7,7 +7,7 @@
 
 import { crc32 } from "node:zlib";
 import type { StateRecord } from "../../raft/interfaces/verification.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { isBytes, leafToJson, stepOf } from "../../raft/codec/values.ts";
 import { ignore, STEP, type Cursor, type Visitor } from "./walk.ts";
 

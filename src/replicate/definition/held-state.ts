@@ -9,7 +9,7 @@ import { RaftError, rejection } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import type { MachineHost } from "../../raft/interfaces/extension.ts";
 import type { StateRecord } from "../../raft/interfaces/verification.ts";
-import { sizeOf } from "../../raft/util/check-options.ts";
+import { sizeOf } from "../../raft/util/format.ts";
 import { applyPatch, type Patch } from "../draft/patch.ts";
 import { Hasher } from "./hasher.ts";
 import { heapLimit } from "../../raft/codec/sizes.ts";

@@ -10,7 +10,7 @@ import type { AppliedCommand } from "../../raft/interfaces/state-machine.ts";
 import type { StateRecord } from "../../raft/interfaces/verification.ts";
 import { Notifier, Wait, Waits } from "../../raft/interfaces/waiting.ts";
 import { atLimit, BOUNDS, type Bounds } from "../../raft/util/bounds.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { Activity } from "./activity.ts";
 import { commandFrom, describeThrown, lineOf, MARK, NOT_JSON, observed } from "./commands.ts";
 import { assertFits, versionOf, versionsOf } from "./definition.ts";

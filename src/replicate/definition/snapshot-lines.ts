@@ -9,7 +9,7 @@
  * | others | A primitive value, as in `values.ts`. |
  */
 
-import { putField } from "../../raft/util/check-options.ts";
+import { putField } from "../../raft/util/objects.ts";
 import { emptyOf, isBytes, leafToJson, revived } from "../../raft/codec/values.ts";
 import { ignore, PIECE_BYTES, type Cursor, type Visitor } from "./walk.ts";
 

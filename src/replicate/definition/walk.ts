@@ -3,7 +3,7 @@
  * shallow copy of it. So no command waits for a snapshot or a comparison.
  */
 
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { copyOfOpaque, isOpaque, type Opaque } from "../draft/contents.ts";
 import { base64Of, isBytes, isCollection, keysOf, kindOf } from "../../raft/codec/values.ts";
 

@@ -3,7 +3,7 @@
  * same interface as the object below it, so the other files need not know which of the two they read or write.
  */
 
-import { putField } from "../../raft/util/check-options.ts";
+import { putField } from "../../raft/util/objects.ts";
 import { emptyOf, isBytes } from "../../raft/codec/values.ts";
 
 /** Values by key, in the order of insertion. Each member of a `Set` has the value `true`. */

@@ -4,7 +4,7 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
-import { isObject, putField } from "../../raft/util/check-options.ts";
+import { isObject, putField } from "../../raft/util/objects.ts";
 import {
   emptyOf,
   fieldOf,

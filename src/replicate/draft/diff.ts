@@ -5,7 +5,7 @@
  * one that it resembles, and the patch has only their difference. The sizes in this file choose between equivalent patches.
  */
 
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { base64Of, isBytes, kindOf, leafToJson } from "../../raft/codec/values.ts";
 import { hasFields, HOLE, indexOf, isOpaque, keyedOf, listOf, namesOf } from "./contents.ts";
 import type { Keyed, List, Opaque } from "./contents.ts";

@@ -12,7 +12,7 @@
  * levels has only overlays.
  */
 
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { wasBypassed } from "./collections.ts";
 import { copyOfOpaque, isSameOpaque, keyedOf, listOf } from "./contents.ts";
 import type { Opaque } from "./contents.ts";

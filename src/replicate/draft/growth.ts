@@ -1,6 +1,6 @@
 /** Estimates by how much a draft changes the size of the state. A full disk still takes the commands that make the state smaller. */
 
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { kindOf } from "../../raft/codec/values.ts";
 import { isOpaque } from "./contents.ts";
 import type { Changes } from "./diff.ts";

@@ -1,6 +1,6 @@
 /** The objects that one command has reached, and its writes to them. `proxies.ts` makes them look like plain values. */
 
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { kindOf, STANDS_FOR } from "../../raft/codec/values.ts";
 import { collectionOf, mapped, type Backing } from "./collections.ts";
 import { copyOfOpaque, hasFields, isOpaque, type Keyed, type List } from "./contents.ts";

@@ -5,7 +5,7 @@
  * Writing to the object itself and undoing that later would be simpler, but a `Map` cannot put a deleted key back into its old place.
  */
 
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { keyedOf, listOf, spliceInto, type Keyed, type List, type Opaque } from "./contents.ts";
 
 export type Overlay = KeyedOverlay | ListOverlay | Opaque;

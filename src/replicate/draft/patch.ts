@@ -19,7 +19,7 @@
  */
 
 import { unreachable } from "../../core/assert.ts";
-import { isObject, putField } from "../../raft/util/check-options.ts";
+import { isObject, putField } from "../../raft/util/objects.ts";
 import { bytesOf, emptyOf, isBytes, kindOf, revived } from "../../raft/codec/values.ts";
 import { copyOfOpaque, hasFields, HOLE, keyedOf, listOf } from "./contents.ts";
 import type { Keyed, List, Opaque } from "./contents.ts";

@@ -6,7 +6,7 @@
  */
 
 import { inspect } from "node:util";
-import { putField } from "../../raft/util/check-options.ts";
+import { putField } from "../../raft/util/objects.ts";
 import { STANDS_FOR } from "../../raft/codec/values.ts";
 import { HOLE, indexOf, MAX_HOLES, namesOf, type Keyed, type List } from "./contents.ts";
 

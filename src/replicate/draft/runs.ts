@@ -1,6 +1,6 @@
 /** Describes a list by ranges of an old one, for the change `arrange` of a patch. */
 
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import type { List } from "./contents.ts";
 
 interface Values {

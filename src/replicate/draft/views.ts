@@ -5,7 +5,7 @@
  * views of a large scan are released by the next change.
  */
 
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { kindOf, STANDS_FOR } from "../../raft/codec/values.ts";
 import { collectionOf, mapped, type Backing } from "./collections.ts";
 import { copyOfOpaque, isOpaque, type Opaque } from "./contents.ts";

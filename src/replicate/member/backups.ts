@@ -12,13 +12,9 @@ import type { CapturedState, StateMachine } from "../../raft/interfaces/state-ma
 import { peeked } from "../../migrations/replicate/old-snapshots.ts";
 import { restoreBackup as restoreInto } from "../../raft/node/backup-log.ts";
 import { withClients } from "../../raft/server/with-clients.ts";
-import {
-  checkOptions,
-  format,
-  isObject,
-  stateMachineRule,
-  throwIfInvalid,
-} from "../../raft/util/check-options.ts";
+import { checkOptions, stateMachineRule, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
+import { isObject } from "../../raft/util/objects.ts";
 
 export { toText as stateToJson } from "../../raft/codec/values.ts";
 

@@ -5,13 +5,13 @@ import {
   callRules,
   checkOptions,
   integer,
-  isObject,
   optional,
   trueOrFalse,
   readRules,
-  sizeOf,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
+import { sizeOf } from "../../raft/util/format.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import { RaftClient } from "../../raft/client/client.ts";
 import type { Batcher, CallLimits, WriteConditions } from "../../raft/client/operation.ts";

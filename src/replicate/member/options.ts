@@ -11,10 +11,8 @@ import type { ReadOptions, CallOptions, RaftClientOptions } from "../../raft/cli
 import {
   anything,
   checkOptions,
-  isObject,
   milliseconds,
   folderPath,
-  format,
   hasMethods,
   listOf,
   memberName,
@@ -26,6 +24,8 @@ import {
   trueOrFalse,
   type Rules,
 } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
+import { format } from "../../raft/util/format.ts";
 import type { MemberOptions } from "../../raft/node/options.ts";
 import type { FileStorageOptions } from "../../raft/storage/file-storage.ts";
 import type { TcpTransportOptions } from "../../raft/transport/tcp.ts";

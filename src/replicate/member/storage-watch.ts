@@ -4,7 +4,7 @@ import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { Storage } from "../../raft/interfaces/storage.ts";
 import { HANG_MS } from "../../raft/node/failures.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 
 /** Logs the calls of a storage that hang. It never ends one, because a write could still reach the disk. @internal */
 export class StorageWatch {

@@ -10,7 +10,8 @@ import type { MemberChange, MembersChanged } from "../../raft/interfaces/members
 import type { Verification } from "../../raft/interfaces/verification.ts";
 import type { RemoteStatus } from "../../raft/protocol/status.ts";
 import { messageOf, rejection } from "../../raft/errors.ts";
-import { format, hasMethods, throwIfInvalid, withOptions } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
+import { hasMethods, throwIfInvalid, withOptions } from "../../raft/util/check-options.ts";
 import type { Rules } from "../../raft/util/check-options.ts";
 import { escaping, neverFailing } from "../../raft/util/logging.ts";
 import { orReject } from "../../raft/util/promises.ts";

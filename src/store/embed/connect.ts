@@ -3,7 +3,8 @@
 import { Client, type ClientOptions } from "../client/client.ts";
 import { TcpClientLink, type TcpClientLinkOptions } from "../../raft/transport/tcp-client.ts";
 import type { Credentials } from "../../raft/transport/authentication.ts";
-import { isObject, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
+import { throwIfInvalid } from "../../raft/util/check-options.ts";
 
 /** Options of `connect`. `endpoints` is required. */
 export interface ConnectOptions

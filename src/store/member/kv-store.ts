@@ -18,9 +18,9 @@ import {
   checkOptions,
   duplicatesIn,
   integer,
-  spreadGroup,
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
+import { spreadGroup } from "../../raft/util/spread-groups.ts";
 import { STORE_MIGRATIONS } from "../../migrations/store/records.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../protocol/bounds.ts";
 import { StoreMachine, type StoreQuery } from "./state-machine.ts";

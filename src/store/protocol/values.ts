@@ -1,7 +1,9 @@
 /** Keys and values: their types, their limits, and checks that clients and members use. */
 
 import { messageOf, rejection } from "../../raft/errors.ts";
-import { format, isObject, must, type Rule } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
+import { isObject } from "../../raft/util/objects.ts";
+import { must, type Rule } from "../../raft/util/check-options.ts";
 import { dataIn, textOf } from "./plain-data.ts";
 import type { PlainValue } from "./plain-types.ts";
 

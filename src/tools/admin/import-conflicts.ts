@@ -1,7 +1,7 @@
 /** Finds the rows of an import that an index would refuse, before the import has written anything. */
 
 import { rejection } from "../../raft/errors.ts";
-import { format } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
 import type { Client } from "../../store/client/client.ts";
 import { MAX_FIELD_LENGTH } from "../../store/modules/protocol/indexes.ts";
 import { toStored } from "../../store/protocol/values.ts";

@@ -5,13 +5,8 @@
 
 import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.ts";
 import { firstIndexAfter } from "../../raft/cluster/first-snapshot.ts";
-import {
-  anything,
-  checkOptions,
-  format,
-  integer,
-  throwIfInvalid,
-} from "../../raft/util/check-options.ts";
+import { anything, checkOptions, integer, throwIfInvalid } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
 import { otherKindOf } from "../../raft/util/file-kinds.ts";
 import { partialFailure } from "../../store/client/calls.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";

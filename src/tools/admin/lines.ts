@@ -4,7 +4,8 @@ import { isUtf8 } from "node:buffer";
 import { createHash } from "node:crypto";
 import { createReadStream } from "node:fs";
 import { messageOf, rejection, storageFailure } from "../../raft/errors.ts";
-import { format, isObject } from "../../raft/util/check-options.ts";
+import { format } from "../../raft/util/format.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { dateIn, typedFrom } from "../../store/protocol/plain-data.ts";
 import type { PlainValue } from "../../store/protocol/values.ts";
 

@@ -10,7 +10,7 @@ import { decodeSessionCommand } from "../../raft/codec/sessions.ts";
 import { summaryOfRun } from "../../replicate/definition/run-summary.ts";
 import { LogInspection, type Damage } from "../../raft/storage/log/inspection.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 
 /** Selects entries of a log. */
 export interface LogRange {

@@ -3,7 +3,7 @@
 import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { messageOf, RaftError } from "../../raft/errors.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { textOption } from "./arguments.ts";
 
 export function definitionOption(more = "") {

@@ -2,7 +2,7 @@
 
 import type { Client } from "../../index.ts";
 import { isRaftError, messageOf, rejection } from "../../raft/errors.ts";
-import { isObject } from "../../raft/util/check-options.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import type { Answers, Change, Outcome, PageSettings, View } from "./api.ts";
 import * as jobs from "./jobs.ts";
 import { CALL, Unchanged, type Fields } from "./reading.ts";

@@ -36,7 +36,7 @@ const NOT_SHRUNK = {
   "needs rows of many shapes, which the simulated tables do not have": `
     samples:SAMPLES,FIELDS`,
   "only forgets what can be learned or computed again": `
-    cron:OFFSETS endpoints:HINT_FAILURES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED releases:WANTED`,
+    cron:OFFSETS endpoints:HINT_FAILURES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED state:WANTED`,
   "needs far more writes, workers, queues, failures, members or elections than a run has": `
     kept-indexes:UNTRIED capacity:STEP_GROUPS wake-ups:STEP_COST
     worker-liveness:WORKERS cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,

@@ -3,7 +3,7 @@
 import type { CallOptions } from "../../../../src/raft/client/options.ts";
 import { isRaftError, type RaftError, type RaftErrorCode } from "../../../../src/raft/errors.ts";
 import { SHED } from "../../../../src/raft/util/load-shedding.ts";
-import { isObject } from "../../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../../src/raft/util/objects.ts";
 import { partsOf, type Client } from "../../../../src/store/client/client.ts";
 import type { WorkloadWorld } from "../../cluster/application.ts";
 import { EXCUSES, type Excuses, type Happened } from "../../safety/excuses.ts";

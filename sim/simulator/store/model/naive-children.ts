@@ -1,6 +1,6 @@
 /** The part of the model of queues that has the children of workflows. It finds a parent by the id of its journal. */
 
-import { format } from "../../../../src/raft/util/check-options.ts";
+import { format } from "../../../../src/raft/util/format.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import { fullQueueText } from "../../../../src/store/jobs/protocol/job-operations.ts";
 import type { EnqueueOperation } from "../../../../src/store/jobs/protocol/job-operations.ts";

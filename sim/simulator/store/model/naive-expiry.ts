@@ -1,7 +1,7 @@
 /** The part of the model that ends what is due. It ends more than the budget allows only if the command could otherwise notice it. */
 
 import type { LogIndex } from "../../../../src/core/types.ts";
-import { isObject } from "../../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../../src/raft/util/objects.ts";
 import type { StoreCommand } from "../../../../src/store/protocol/commands.ts";
 import type { StoredValue } from "../../../../src/store/protocol/values.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";

@@ -1,7 +1,7 @@
 /** The indexes in the model of the store. It keeps only their definitions, and decides everything by a scan of the rows. */
 
 import { isDate } from "node:util/types";
-import { isObject } from "../../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../../src/raft/util/objects.ts";
 import type { StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { IndexValue } from "../../../../src/store/modules/protocol/index-types.ts";
 import { MISSING, partOf } from "../../../../src/store/modules/protocol/indexes.ts";

@@ -35,7 +35,7 @@ import { refusalOf } from "../../../../src/store/keys/state/transactions.ts";
 import { fromStored, lengthOf, MAX_VALUE_LENGTH } from "../../../../src/store/protocol/values.ts";
 import type { PlainValue, StoredValue } from "../../../../src/store/protocol/values.ts";
 import type { Moment } from "../../../../src/store/state/moment.ts";
-import { isObject } from "../../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../../src/raft/util/objects.ts";
 import { deepEqual } from "../../util/deep-equal.ts";
 import type { Reading } from "./decoded-commands.ts";
 import { endDue, endLease, releaseRemains, type End, type Remains } from "./naive-expiry.ts";

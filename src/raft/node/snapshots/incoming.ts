@@ -6,7 +6,7 @@ import { membersOf } from "../../../core/membership.ts";
 import { configurationOf, type RaftState } from "../../../core/state.ts";
 import type { LogIndex, NodeId, SnapshotMeta, Term } from "../../../core/types.ts";
 import type { RepairRequest, SnapshotChunk, StateRequest } from "../../interfaces/transport.ts";
-import { sizeOf } from "../../util/check-options.ts";
+import { sizeOf } from "../../util/format.ts";
 import type { FileRefusal, IncomingFiles } from "../../interfaces/state-files.ts";
 import { nameOf } from "../../../core/bootstrap.ts";
 import { RaftError } from "../../errors.ts";

@@ -21,7 +21,7 @@ import type {
   SnapshotChunkResponse,
   StateRequest,
 } from "../../interfaces/transport.ts";
-import { format } from "../../util/check-options.ts";
+import { format } from "../../util/format.ts";
 import type { StateFiles } from "../../interfaces/state-files.ts";
 import { nameOf } from "../../../core/bootstrap.ts";
 import { messageOf } from "../../errors.ts";

@@ -7,11 +7,11 @@ import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import {
   anyFunction,
   checkOptions,
-  format,
-  isObject,
   throwIfInvalid,
   type Rules,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import type { Scope } from "../../../raft/util/scope.ts";
 import { cronRule } from "../protocol/cron.ts";
 import { queueRule } from "../protocol/job-operations.ts";

@@ -4,11 +4,11 @@ import {
   anything,
   callRules,
   checkOptions,
-  format,
   integer,
   oneOf,
   readRules,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
 import { RaftError } from "../../../raft/errors.ts";
 import { jobIdRule, MAX_DELAY_MS, stepNameRule } from "../protocol/job-operations.ts";

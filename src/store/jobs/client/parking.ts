@@ -5,7 +5,7 @@
 
 import { RaftError } from "../../../raft/errors.ts";
 import type { Timer } from "../../../raft/interfaces/clock.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import { recordedError, type NewEntry } from "../protocol/journals.ts";
 import { parkingFor, reasonFrom, type JobAttempt } from "./attempt.ts";
 import type { FlowCalls } from "./flow-calls.ts";

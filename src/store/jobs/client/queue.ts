@@ -6,13 +6,13 @@ import {
   anything,
   callRules,
   checkOptions,
-  format,
   group,
   integer,
   throwIfInvalid,
   trueOrFalse,
   type Rules,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
 import { isRaftError, rejection } from "../../../raft/errors.ts";
 import { MAX_DELAY_MS, queueRule } from "../protocol/job-operations.ts";

@@ -6,7 +6,7 @@
  */
 
 import { atLimit } from "../../../raft/util/bounds.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import { bytesOfEntry } from "../protocol/journals.ts";
 import type { JournalEntry, JournalMark, NewEntry } from "../protocol/journals.ts";
 import type { JobAttempt } from "./attempt.ts";

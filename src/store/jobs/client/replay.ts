@@ -1,6 +1,6 @@
 /** Compares the calls of a workflow with the records of its earlier attempts, which other code may have written. */
 
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import { givenNameOf, keyOf, type Journal, type Label } from "./journal.ts";
 
 export class Replay {

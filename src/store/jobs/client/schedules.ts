@@ -4,10 +4,10 @@ import {
   anything,
   callRules,
   checkOptions,
-  format,
   throwIfInvalid,
   type Rules,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import { rejection } from "../../../raft/errors.ts";
 import { cronRule, storedCronRule, storedTimeZoneRule, timeZoneRule } from "../protocol/cron.ts";

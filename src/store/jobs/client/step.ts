@@ -1,7 +1,7 @@
 /** One attempt of a step or an undo: what its function sees, and the entry that records how it has ended. */
 
 import { isError, RaftError, rejection } from "../../../raft/errors.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import {
   attempt as orUndefined,
   errorWith,

@@ -1,7 +1,7 @@
 /** Chooses what undoes the steps of a workflow, the last step first, and checks that the code of the workflow can do so safely. */
 
 import { isRaftError } from "../../../raft/errors.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import { isJobOperation } from "../protocol/job-operations.ts";
 import { recordedError, type NewEntry } from "../protocol/journals.ts";
 import { prefixIn } from "../../protocol/values.ts";

@@ -9,7 +9,8 @@
 
 import { isRaftError, RaftError, rejection, type RaftErrorCode } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
-import { anything, format } from "../../../raft/util/check-options.ts";
+import { anything } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { StoreCommand, ResultOf } from "../../protocol/commands.ts";
 import { WAS_CANCELLED, parkingRefusal } from "../protocol/jobs.ts";
 import type { ClaimedJob, EndResult, JobEnd, WorkerId } from "../protocol/jobs.ts";

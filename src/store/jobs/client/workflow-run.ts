@@ -11,7 +11,8 @@
  */
 
 import { messageOf, RaftError, rejection } from "../../../raft/errors.ts";
-import { format, throwIfInvalid } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { throwIfInvalid } from "../../../raft/util/check-options.ts";
 import { stepNameRule } from "../protocol/job-operations.ts";
 import { JOURNAL_IS_FULL, type NewEntry } from "../protocol/journals.ts";
 import { loopOf } from "../../client/event-loop.ts";

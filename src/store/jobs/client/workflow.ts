@@ -5,10 +5,10 @@ import {
   anyFunction,
   checkOptions,
   anything,
-  isObject,
   must,
   throwIfInvalid,
 } from "../../../raft/util/check-options.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import { stepNameRule, type EnqueueOperation } from "../protocol/job-operations.ts";
 import { childRule, MAX_SIGNAL_NAMES } from "../protocol/journals.ts";
 import { isValidDate } from "../../protocol/plain-data.ts";

@@ -5,7 +5,7 @@
 
 import type { LogIndex } from "../../../core/types.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import { backlogOf, capacityOf } from "../state/records.ts";
 import type { Job, JobRecords, Queue } from "../state/records.ts";
 

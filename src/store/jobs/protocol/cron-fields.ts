@@ -1,6 +1,6 @@
 /** The syntax of cron expressions: that of Linux, with the additions that are common in schedulers for Node. */
 
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 
 /** The values that a cron expression allows. Each list is sorted in ascending order and has no duplicates. */
 export interface CronFields {

@@ -8,7 +8,8 @@
  * Time zone data differs between versions of Node. So members must not use this file when they apply a command.
  */
 
-import { format, must, throwIfInvalid, type Rule } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { must, throwIfInvalid, type Rule } from "../../../raft/util/check-options.ts";
 import { fieldsOf, type CronFields } from "./cron-fields.ts";
 
 const SECOND = 1_000;

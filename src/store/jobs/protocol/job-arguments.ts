@@ -5,12 +5,12 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import {
   anything,
   checkOptions,
-  format,
   group as groupOf,
-  isObject,
   throwIfInvalid,
   type Rules,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import { randomHex } from "../../../raft/util/random.ts";
 import type { AnySignals, Named, WithSignals } from "./define-queue.ts";
 import { limitRules, MAX_DATA_BYTES, stepNameRule } from "./job-operations.ts";

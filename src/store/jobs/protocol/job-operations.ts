@@ -1,14 +1,8 @@
 /** The operations that add jobs or send them signals. Like an operation on a key, each is a command of its own or a part of a transaction. */
 
 import { crc32 } from "node:zlib";
-import {
-  format,
-  integer,
-  must,
-  oneOf,
-  optional,
-  trueOrFalse,
-} from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { integer, must, oneOf, optional, trueOrFalse } from "../../../raft/util/check-options.ts";
 import { fields, type Fields } from "../../../raft/codec/rules.ts";
 import { command, OTHER_DATA, resultOf, type CommandIn } from "../../protocol/declarations.ts";
 import { MAX_KEY_TTL_MS } from "../../keys/protocol/keys.ts";

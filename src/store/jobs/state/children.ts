@@ -4,7 +4,7 @@
  */
 
 import { atLimit } from "../../../raft/util/bounds.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { Steps } from "../../../raft/util/promises.ts";
 import { fullQueueText, type EnqueueOperation } from "../protocol/job-operations.ts";
 import { recordedError } from "../protocol/journals.ts";

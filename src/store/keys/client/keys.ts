@@ -3,12 +3,12 @@
 import {
   anything,
   callRules,
-  isObject,
   must,
   trueOrFalse,
   validateOptions,
   type Rules,
 } from "../../../raft/util/check-options.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";
 import { rejection } from "../../../raft/errors.ts";

@@ -1,6 +1,7 @@
 /** Reads and deletes ranges of keys. All keys are relative to the prefix `base`, which is a table's prefix or empty. */
 
-import { callRules, checkOptions, format } from "../../../raft/util/check-options.ts";
+import { callRules, checkOptions } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";
 import { rejection } from "../../../raft/errors.ts";

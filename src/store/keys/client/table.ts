@@ -5,14 +5,9 @@ import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";
 import { rejection } from "../../../raft/errors.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
-import {
-  format,
-  isObject,
-  must,
-  oneOf,
-  throwIfInvalid,
-  withOptions,
-} from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { isObject } from "../../../raft/util/objects.ts";
+import { must, oneOf, throwIfInvalid, withOptions } from "../../../raft/util/check-options.ts";
 import { equalTo, rangesOf, rowFrom, type IndexTarget } from "../../modules/protocol/indexes.ts";
 import type { Expectation, Expiry, KeyOperation } from "../protocol/keys.ts";
 import type { RangeOptions, ScanOptions } from "../protocol/ranges.ts";

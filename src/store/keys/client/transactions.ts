@@ -3,7 +3,8 @@
  * has read are still current. If a value has changed, nothing is written and the function runs again.
  */
 
-import { anything, callRules, checkOptions, format } from "../../../raft/util/check-options.ts";
+import { anything, callRules, checkOptions } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { Calls } from "../../../raft/client/calls.ts";
 import { retryDelay, type CallOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";

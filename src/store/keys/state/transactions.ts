@@ -1,7 +1,7 @@
 /** Executes transactions. */
 
 import { detached } from "../../../raft/codec/msgpack.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { Steps } from "../../../raft/util/promises.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { isViolation, violationText, type Violation } from "../../modules/protocol/indexes.ts";

@@ -5,10 +5,10 @@ import { isReachable } from "../../../raft/util/address.ts";
 import {
   anyFunction,
   checkOptions,
-  format,
   must,
   throwIfInvalid,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { Rule, Rules } from "../../../raft/util/check-options.ts";
 import { nameAfter, type PlainValue } from "../../protocol/values.ts";
 import { LeasedKey, type ClientLease, type ClientLeases, type LeaseUse } from "./leases.ts";

@@ -4,11 +4,11 @@ import {
   anyFunction,
   callRules,
   checkOptions,
-  format,
   integer,
   oneOf,
   throwIfInvalid,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";
 import { isRaftError, messageOf, RaftError, rejection } from "../../../raft/errors.ts";

@@ -1,6 +1,7 @@
 /** Converts the result or the exception of a command or a query to plain data. */
 
-import { format, isObject } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import { attempt, fieldsOf, MAX_ERROR_LENGTH } from "../protocol/error-fields.ts";
 import type { CallOutcome } from "../protocol/module-calls.ts";
 import type { Module } from "../protocol/define-module.ts";

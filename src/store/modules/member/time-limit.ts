@@ -7,7 +7,7 @@ import { createContext, Script } from "node:vm";
 import { rejection } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
-import { isObject } from "../../../raft/util/check-options.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import { withoutContext } from "../../protocol/shared-memory.ts";
 
 /**

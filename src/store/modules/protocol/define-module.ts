@@ -4,12 +4,12 @@ import {
   anyFunction,
   checkOptions,
   duplicatesIn,
-  format,
-  isObject,
   must,
   throwIfInvalid,
   type Rule,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import type { CommandIndexes, FieldOf, NamedIndex, QueryIndexes } from "./index-types.ts";
 import { definitionRules, MAX_INDEXES, nameRule } from "./indexes.ts";
 import type { IndexDefinition, IndexTarget } from "./indexes.ts";

@@ -1,7 +1,7 @@
 /** Converts the fields of an error that a module has thrown to plain data, and back. */
 
 import { isError } from "../../../raft/errors.ts";
-import { isObject, objectFrom, putField } from "../../../raft/util/check-options.ts";
+import { isObject, objectFrom, putField } from "../../../raft/util/objects.ts";
 import { currentErrorField } from "../../../migrations/store/error-codes.ts";
 import { isPlainObject, isValidDate, textOf } from "../../protocol/plain-data.ts";
 

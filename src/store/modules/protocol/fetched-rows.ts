@@ -7,7 +7,7 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { rejection } from "../../../raft/errors.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import { snapshotOf } from "./hidden-fields.ts";
 import { isPlainObject } from "../../protocol/plain-data.ts";
 

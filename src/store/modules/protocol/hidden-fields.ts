@@ -6,7 +6,7 @@
  */
 
 import { isDeepStrictEqual } from "node:util";
-import { objectFrom, putField, shallowCopy } from "../../../raft/util/check-options.ts";
+import { objectFrom, putField, shallowCopy } from "../../../raft/util/objects.ts";
 import { isPlainObject } from "../../protocol/plain-data.ts";
 
 const HIDDEN = Symbol.for("quorate.hidden");

@@ -6,14 +6,8 @@
 import { crc32 } from "node:zlib";
 import { arrayOf, fields, type Accepted, type Fields } from "../../../raft/codec/rules.ts";
 import { rejection, type RaftError } from "../../../raft/errors.ts";
-import {
-  anything,
-  format,
-  must,
-  oneOf,
-  optional,
-  trueOrFalse,
-} from "../../../raft/util/check-options.ts";
+import { anything, must, oneOf, optional, trueOrFalse } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import { command, OF_LEADER, resultOf } from "../../protocol/declarations.ts";
 import { invalidData } from "../../../raft/util/schemas.ts";
 import type { IndexRangeOptions, IndexScanOptions, Row } from "./index-types.ts";

@@ -10,7 +10,7 @@
 
 import { isRaftError, messageOf, rejection } from "../../../raft/errors.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import { attempt } from "./error-fields.ts";
 import {
   bare,

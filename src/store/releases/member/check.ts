@@ -6,7 +6,8 @@
 import { createHash } from "node:crypto";
 import { anyText, arrayOf, fields, natural, type Accepted } from "../../../raft/codec/rules.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
-import { format, oneOf, optional, trueOrFalse } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { oneOf, optional, trueOrFalse } from "../../../raft/util/check-options.ts";
 import { pause } from "../../../raft/util/scope.ts";
 import { identityOf, MAX_FIELD_LENGTH, prefixOf } from "../../modules/protocol/indexes.ts";
 import type { IndexTarget } from "../../modules/protocol/indexes.ts";

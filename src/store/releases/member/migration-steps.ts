@@ -8,7 +8,7 @@
 
 import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
-import { format } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { tablesIn, type ModuleTable } from "../../modules/protocol/define-module.ts";
 import { tableName, type AnswerOfMigrations } from "../protocol.ts";

@@ -4,12 +4,11 @@ import { isDate } from "node:util/types";
 import {
   callRules,
   checkOptions,
-  format,
   integer,
-  isObject,
   throwIfInvalid,
-  shallowCopy,
 } from "../../../raft/util/check-options.ts";
+import { format } from "../../../raft/util/format.ts";
+import { isObject, shallowCopy } from "../../../raft/util/objects.ts";
 import type { Calls } from "../../../raft/client/calls.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";

@@ -6,7 +6,7 @@ import { STORE_NAME } from "../../../index.ts";
 import type { CapturedState } from "../../../raft/client/index.ts";
 import { messageOf, RaftError } from "../../../raft/errors.ts";
 import { stateIn, stateToJson } from "../../../replicate/member/backups.ts";
-import { isObject } from "../../../raft/util/check-options.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import { readBackup } from "../../admin/index.ts";
 import { asClient, integerOption, textOption } from "../arguments.ts";
 import { STANDARD, withCapture, withInput } from "../backups.ts";

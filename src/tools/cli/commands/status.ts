@@ -13,7 +13,7 @@ import { listTwoPhase, type TwoPhaseInfo } from "../../../integrations/index.ts"
 import type { Credentials } from "../../../raft/index.ts";
 import { PRIVATE_FILE } from "../../../raft/util/folders.ts";
 import { formatAddress, parseAddress } from "../../../raft/util/address.ts";
-import { sizeOf } from "../../../raft/util/check-options.ts";
+import { sizeOf } from "../../../raft/util/format.ts";
 import { version } from "../../../raft/util/environment.ts";
 import { publicText, visible } from "../../../raft/util/logging.ts";
 import {

@@ -2,7 +2,7 @@
 
 import type { Command } from "commander";
 import { connect, type Client } from "../../../index.ts";
-import { sizeOf } from "../../../raft/util/check-options.ts";
+import { sizeOf } from "../../../raft/util/format.ts";
 import { listSizes } from "../../dashboard/usage.ts";
 import { asClient } from "../arguments.ts";
 import { call, type Answer } from "../call.ts";

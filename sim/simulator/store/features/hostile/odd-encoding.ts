@@ -1,7 +1,7 @@
 /** Writes MessagePack in forms that the encoder of quorate does not use, and with values that do not belong there. */
 
 import { encode } from "../../../../../src/raft/codec/msgpack.ts";
-import { isObject } from "../../../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../../../src/raft/util/objects.ts";
 import type { Rng } from "../../../util/random.ts";
 
 /** MessagePack that is written as it is. */

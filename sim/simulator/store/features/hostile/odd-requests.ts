@@ -17,7 +17,8 @@ import {
 import { commandIn } from "../../../../../src/store/protocol/declarations.ts";
 import type { WorkerId } from "../../../../../src/store/jobs/protocol/jobs.ts";
 import { queries } from "../../../../../src/store/protocol/queries.ts";
-import { isObject, type Rule, type Rules } from "../../../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../../../src/raft/util/objects.ts";
+import type { Rule, Rules } from "../../../../../src/raft/util/check-options.ts";
 import type { Rng } from "../../../util/random.ts";
 import { encodeOddly, junk, reshaped, withInvalidText } from "./odd-encoding.ts";
 import { randomCommand } from "../../clients/random-command.ts";

@@ -7,7 +7,7 @@
 
 import type { LogIndex } from "../../../../../src/core/types.ts";
 import { keyOf } from "../../../../../src/integrations/two-phase/records.ts";
-import { isObject } from "../../../../../src/raft/util/check-options.ts";
+import { isObject } from "../../../../../src/raft/util/objects.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import { counterOfOrder, type Order } from "./databases.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
