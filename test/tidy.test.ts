@@ -293,41 +293,16 @@ test("only one source file and its types use msgpackr", () => {
   ]);
 });
 
-/** Returns the numbers of the rules in a list. */
-function rulesIn(path: string): readonly string[] {
-  const text = readFileSync(join(root, path), "utf8");
-  return [...text.matchAll(/^(\d+)\. /gm)].map(([, number = ""]) => number);
-}
-
-/** Returns each rule that a test cites, with the path of the test. `name` is the pattern of the words before the numbers. */
-function citationsOf(name: string): readonly { readonly path: string; readonly number: string }[] {
-  const citation = new RegExp(`${name} (\\d+(?:(?:, | and )\\d+)*)`, "g");
-  return sourcesIn("test").flatMap(({ path, text }) =>
-    [...text.matchAll(citation)]
+test("all rules of test/core/RULES.md that tests cite exist", () => {
+  const rules = readFileSync(join(root, "test/core/RULES.md"), "utf8");
+  const known = new Set(rules.match(/^\d+(?=\. )/gm));
+  const unknown = sourcesIn("test").flatMap(({ path, text }) =>
+    [...text.matchAll(/\brules? (\d+(?:(?:, | and )\d+)*)/g)]
       .flatMap(([, cited = ""]) => cited.match(/\d+/g) ?? [])
+      .filter((number) => !known.has(number))
       .map((number) => ({ path, number })),
   );
-}
-
-test.each([
-  ["test/core/RULES.md", "(?<!store |embedding |http |two-phase )\\brules?"],
-  ["test/store/embed/RULES.md", "embedding rules?"],
-  ["test/integrations/http/RULES.md", "http rules?"],
-  ["test/store/RULES.md", "store rules?"],
-  ["test/integrations/two-phase/RULES.md", "two-phase rules?"],
-])("all rules of %s that tests cite exist", (list, name) => {
-  const known = rulesIn(list);
-  expect(citationsOf(name).filter(({ number }) => !known.includes(number))).toEqual([]);
-});
-
-test.each([
-  ["test/integrations/http/RULES.md", "http rules?"],
-  ["test/store/RULES.md", "store rules?"],
-  ["test/integrations/two-phase/RULES.md", "two-phase rules?"],
-  ["test/store/embed/RULES.md", "embedding rules?"],
-])("a test cites each rule in %s", (list, name) => {
-  const cited = new Set(citationsOf(name).map(({ number }) => number));
-  expect(rulesIn(list).filter((number) => !cited.has(number))).toEqual([]);
+  expect(unknown).toEqual([]);
 });
 
 test("all tests that test/core/RULES.md names exist", () => {

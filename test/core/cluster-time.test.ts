@@ -1,4 +1,4 @@
-/** Cluster time, and how a new leader continues it (store rule 2). */
+/** Cluster time, and how a new leader continues it. */
 
 import { expect, test } from "vitest";
 import type { Message } from "../../src/core/message.ts";
@@ -28,7 +28,7 @@ test("a leader adds the time since its election to the last time in its log, in 
   expect(a.sentOf("Heartbeat").map(({ time }) => time)).toEqual([13, 13]);
 });
 
-test("store rule 2: a new leader continues from the last heartbeat of an idle leader, without the time since then", () => {
+test("a new leader continues from the last heartbeat of an idle leader, without the time since then", () => {
   const a = followerOfB();
   a.receive(from("b", 1).heartbeat(0, 1, 5000));
   a.now += 100_000;
@@ -71,7 +71,7 @@ test.each<[string, Message, number]>([
   ["an append without entries", from("b", 3).append({ prev: [1, 1] }), 1],
   ["a snapshot", from("b", 3).install(snapshotAt([3, 50])), 50],
 ])(
-  "store rule 1: a deposed leader that leads again forgets its own time after %s of the next leader",
+  "a deposed leader that leads again forgets its own time after %s of the next leader",
   (_, message, time) => {
     const a = leader({ log: [1], term: 1, snapshots: new Map() });
     a.advance(90).receive(message);
@@ -79,7 +79,7 @@ test.each<[string, Message, number]>([
   },
 );
 
-test("store rule 1: a new leader ignores the heartbeats of a leader that may lack its last entry", () => {
+test("a new leader ignores the heartbeats of a leader that may lack its last entry", () => {
   const a = followerOfB();
   a.receive(from("c", 2).heartbeat(0, 1, 5000));
   expect(timeOfNextLeader(a)).toBe(1);

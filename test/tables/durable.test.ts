@@ -518,7 +518,7 @@ test("an empty value of a TextEncoder does not count as damaged", async () => {
 });
 
 test.each(["ж", "語", "😀"])(
-  "store rule 123: a key with many %s is found on the disk, whichever keys were read before",
+  "a key with many %s is found on the disk, whichever keys were read before",
   async (character) => {
     const folder = mkdtempSync(join(tmpdir(), "quorate-"));
     folders.push(folder);
@@ -541,7 +541,7 @@ test.each(["ж", "語", "😀"])(
 );
 
 test.each([false, true])(
-  "store rule 123: a key that is deleted while a range is being read does not come back after compactions (looksUp: %s)",
+  "a key that is deleted while a range is being read does not come back after compactions (looksUp: %s)",
   async (looksUp) => {
     const folder = mkdtempSync(join(tmpdir(), "quorate-"));
     folders.push(folder);

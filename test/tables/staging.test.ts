@@ -117,7 +117,7 @@ async function run(disk: TestDisk, all: readonly Step[], flushed: Model[], onFlu
   await Promise.all([flushing, finishReading?.()]);
 }
 
-test("store rule 115: tables show their staged changes to all reads, also while a flush moves them @slow", async () => {
+test("tables show their staged changes to all reads, also while a flush moves them @slow", async () => {
   await fc.assert(
     fc.property(steps, async (all) => {
       await expect(run(new TestDisk(), all, [new Map()])).resolves.toBeUndefined();
@@ -139,7 +139,7 @@ function crashAt(disk: TestDisk, nth: number, kept: number, act: () => Promise<u
   }).finally(() => (disk.onStep = () => undefined));
 }
 
-test("store rule 115: after a crash at any batch, the tables have the whole state of one flush, also if they crash again while they are opened @slow", async () => {
+test("after a crash at any batch, the tables have the whole state of one flush, also if they crash again while they are opened @slow", async () => {
   const kept = fc.constantFrom(0, 0.5, 1);
   const property = fc.property(steps, kept, fc.nat(9), async (all, share, again) => {
     for (let [nth, hasCrashed] = [1, true]; hasCrashed; nth += 1) {
@@ -164,7 +164,7 @@ test("store rule 115: after a crash at any batch, the tables have the whole stat
   await fc.assert(property, { numRuns: 12 });
 });
 
-test("store rule 115: after a flush has failed to move its staged changes, no later change joins them", async () => {
+test("after a flush has failed to move its staged changes, no later change joins them", async () => {
   const disk = new TestDisk();
   const { all, tables } = Member.on(disk);
   await all.durable?.open("log");
@@ -184,7 +184,7 @@ test("store rule 115: after a flush has failed to move its staged changes, no la
   expect(outcomes.map(({ status }) => status)).toEqual(["rejected", "rejected", "rejected"]);
 });
 
-test("store rule 115: tables are full when their changes exceed one and a half times the limit, and need a flush after a spill", async () => {
+test("tables are full when their changes exceed one and a half times the limit, and need a flush after a spill", async () => {
   const tables = durableTables(new TestDisk().store(), systemClock, {
     ...BOUNDS,
     changedBytes: 1000,
@@ -203,7 +203,7 @@ test("store rule 115: tables are full when their changes exceed one and a half t
   expect(tables.durable?.unflushedBytes?.(0)).toBe(0);
 });
 
-test("store rule 115: a table remembers only a limited number of missing keys that never get a record", async () => {
+test("a table remembers only a limited number of missing keys that never get a record", async () => {
   const disk = new TestDisk();
   const { all, tables } = Member.on(disk);
   await all.durable?.open("log");

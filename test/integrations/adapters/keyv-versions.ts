@@ -12,7 +12,7 @@ export function testVersion(version: 5 | 6, Class: typeof Keyv): void {
   const open = (db: Client, namespace?: string): Keyv =>
     new Class(keyvStore(db), namespace === undefined ? {} : { namespace });
 
-  test("store rule 182: iterator and clear see only their own keys, with or without a namespace", async () => {
+  test("iterator and clear see only their own keys, with or without a namespace", async () => {
     await using db = await testCluster();
     const all = [undefined, "a", "a/b", "ab"].map((namespace) => open(db, namespace));
     for (const [n, keyv] of all.entries()) await keyv.set("k", n);
@@ -24,7 +24,7 @@ export function testVersion(version: 5 | 6, Class: typeof Keyv): void {
     }
   });
 
-  test("store rule 185: the calls for many keys keep lifetimes, and have the results of this version", async () => {
+  test("the calls for many keys keep lifetimes, and have the results of this version", async () => {
     await using db = await testCluster();
     const keyv = open(db);
     const entries = [
@@ -39,7 +39,7 @@ export function testVersion(version: 5 | 6, Class: typeof Keyv): void {
     expect(await keyv.deleteMany(["a", "b"])).toEqual(version === 5 ? false : [false, true]);
   });
 
-  test("store rule 185: a get does not overtake a delete that is not awaited", async () => {
+  test("a get does not overtake a delete that is not awaited", async () => {
     await using db = await testCluster();
     const keyv = open(db);
     await keyv.set("k", 1);

@@ -16,7 +16,7 @@ describe.each([
   testVersion(version, Class);
 });
 
-test("store rule 185: the calls of a store take effect in their order, also after one has failed", async () => {
+test("the calls of a store take effect in their order, also after one has failed", async () => {
   await using db = await testCluster();
   const store = keyvStore(db);
   const get = db.get.bind(db);
@@ -38,7 +38,7 @@ test("store rule 185: the calls of a store take effect in their order, also afte
   expect(results.filter(Boolean)).toEqual([1, "failed", 2, { done: false, value: ["k", 3] }]);
 });
 
-test("store rule 185: the wait for earlier calls counts toward the time limit of a call", async () => {
+test("the wait for earlier calls counts toward the time limit of a call", async () => {
   await using db = await testCluster();
   const [store, gate, limits] = [keyvStore(db), new Gate(), [] as unknown[]];
   db.put = (_key, _value, options) =>
@@ -52,7 +52,7 @@ test("store rule 185: the wait for earlier calls counts toward the time limit of
   expect(limits).toEqual([undefined, 1]);
 });
 
-test("store rule 185: a reader whose clock is ahead does not delete the value that another process stores", async () => {
+test("a reader whose clock is ahead does not delete the value that another process stores", async () => {
   await using db = await testCluster();
   const [reader, writer] = [db, db.connect()].map((each) => new Keyv({ store: keyvStore(each) }));
   await writer?.set("k", "old", 10_000);
@@ -66,7 +66,7 @@ test("store rule 185: a reader whose clock is ahead does not delete the value th
   expect(await writer?.get("k")).toBe("new");
 });
 
-test("store rule 185: each entry has its own lifetime, which is a day by default", async () => {
+test("each entry has its own lifetime, which is a day by default", async () => {
   await using db = await testCluster();
   const keyv = new Keyv({ store: keyvStore(db) });
   await Promise.all([keyv.set("none", 1), keyv.set("zero", 1, 0), keyv.set("past", 1, -5)]);
@@ -79,7 +79,7 @@ test("store rule 185: each entry has its own lifetime, which is a day by default
   expect(await entriesOf(keyv)).toEqual([["later", 1]]);
 });
 
-test("store rule 182: an entry of any key is kept apart, is listed with that key, and is cleared with its namespace", async () => {
+test("an entry of any key is kept apart, is listed with that key, and is cleared with its namespace", async () => {
   await using db = await testCluster();
   const open = (namespace: string) => new Keyv({ store: keyvStore(db), namespace });
   const [keyv, other] = [open("a"), open("ab")];
@@ -92,7 +92,7 @@ test("store rule 182: an entry of any key is kept apart, is listed with that key
   expect((await db.range()).entries).toMatchObject([{ key: "_keyv/default/ab/ab:k" }]);
 });
 
-test("store rule 182: namespaces are kept apart and are cleared, also if Keyv does not put them into the keys @slow", async () => {
+test("namespaces are kept apart and are cleared, also if Keyv does not put them into the keys @slow", async () => {
   await using db = await testCluster();
   const all = ["a", "a:b", "a/b", ...ODD_KEYS].map(
     (namespace) => new Keyv({ store: keyvStore(db), namespace, useKeyPrefix: false }),

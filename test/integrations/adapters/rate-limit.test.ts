@@ -17,7 +17,7 @@ function storeOn(db: Client, options?: RateLimitStoreOptions) {
   return store;
 }
 
-test("store rule 184: a window starts again, and Retry-After is right with a wrong clock", async () => {
+test("a window starts again, and Retry-After is right with a wrong clock", async () => {
   await using db = await testCluster();
   const app = await limitedApp(rateLimitStore(db, "login"), { windowMs, limit: 1 });
   const ask = async () => {
@@ -44,7 +44,7 @@ function intercept(db: Client, around: (write: () => Promise<unknown>) => Promis
   db.transaction = ((...all: unknown[]) => around(() => transaction(...all))) as never;
 }
 
-test("store rule 184: resetTime is not after the end of the window, although the answer is late", async () => {
+test("resetTime is not after the end of the window, although the answer is late", async () => {
   await using db = await testCluster();
   intercept(db, (write) => write().then((answer) => db.advance(windowMs).then(() => answer)));
 
@@ -53,7 +53,7 @@ test("store rule 184: resetTime is not after the end of the window, although the
   expect(resetTime.getTime()).toBeLessThanOrEqual(Date.now());
 });
 
-test("store rule 184: a delayed decrement does not lower the count of a later window", async () => {
+test("a delayed decrement does not lower the count of a later window", async () => {
   await using db = await testCluster();
   const [slow, gate] = [db.connect(), new Gate()];
   const [store, other] = [storeOn(slow), storeOn(db)];
@@ -69,7 +69,7 @@ test("store rule 184: a delayed decrement does not lower the count of a later wi
   expect(await other.get("a")).toMatchObject({ totalHits: 1 });
 });
 
-test("store rule 184: each instance can take back its request, whichever has begun the window", async () => {
+test("each instance can take back its request, whichever has begun the window", async () => {
   await using db = await testCluster();
   const stores = [storeOn(db), storeOn(db.connect())];
 
@@ -79,7 +79,7 @@ test("store rule 184: each instance can take back its request, whichever has beg
   expect(await storeOn(db).get("a")).toMatchObject({ totalHits: 0 });
 });
 
-test("store rule 182: each key of a stranger is counted apart, and expires @slow", async () => {
+test("each key of a stranger is counted apart, and expires @slow", async () => {
   await using db = await testCluster();
   const store = storeOn(db);
   const body = JSON.parse('{ "toString": 1 }') as never;
@@ -92,7 +92,7 @@ test("store rule 182: each key of a stranger is counted apart, and expires @slow
   expect((await db.range()).entries).toEqual([]);
 });
 
-test("store rule 184: decrement keeps the window, and leaves no counter that is negative or permanent", async () => {
+test("decrement keeps the window, and leaves no counter that is negative or permanent", async () => {
   await using db = await testCluster();
   const store = storeOn(db);
   await Promise.all([store.increment("a"), store.increment("a")]);
@@ -107,7 +107,7 @@ test("store rule 184: decrement keeps the window, and leaves no counter that is 
   expect([await store.get("a"), (await db.range()).entries]).toEqual([undefined, []]);
 });
 
-test("store rule 184: with the option limit, a flood writes nothing and lowers no count, until the window ends", async () => {
+test("with the option limit, a flood writes nothing and lowers no count, until the window ends", async () => {
   await using db = await testCluster();
   const store = storeOn(db, { limit: 2 });
   for (let n = 0; n < 3; n += 1) await store.increment("a");
@@ -124,7 +124,7 @@ test("store rule 184: with the option limit, a flood writes nothing and lowers n
   expect((await store.increment("a")).totalHits).toBe(1);
 });
 
-test("store rule 184: a reset and a decrement of a counted request end a block that a store remembers", async () => {
+test("a reset and a decrement of a counted request end a block that a store remembers", async () => {
   await using db = await testCluster();
   const store = storeOn(db, { limit: 1 });
   const hit = async () => (await store.increment("a")).totalHits;
@@ -140,7 +140,7 @@ test("store rule 184: a reset and a decrement of a counted request end a block t
   expect(await hit()).toBe(1);
 });
 
-test("store rule 184: with the option limit, the requests of a flood that time out are blocked, too", async () => {
+test("with the option limit, the requests of a flood that time out are blocked, too", async () => {
   await using db = await testCluster();
   let writes = 0;
   intercept(db, async (write) => {
@@ -156,7 +156,7 @@ test("store rule 184: with the option limit, the requests of a flood that time o
 });
 
 test.each([4, () => 4])(
-  "store rule 184: a limit of the store that is lower than that of the limiter leaves no request uncounted: %#",
+  "a limit of the store that is lower than that of the limiter leaves no request uncounted: %#",
   async (limit) => {
     await using db = await testCluster();
     const open = () => limitedApp(rateLimitStore(db, "login", { limit: 1 }), { limit });
@@ -169,7 +169,7 @@ test.each([4, () => 4])(
   },
 );
 
-test("store rule 184: a store forgets the oldest of more than 10,000 blocked keys", async () => {
+test("a store forgets the oldest of more than 10,000 blocked keys", async () => {
   await using db = await testCluster();
   const store = storeOn(db, { limit: 0 });
   const results = [{ status: "ok", expiresInMs: windowMs }, { status: "ok" }];

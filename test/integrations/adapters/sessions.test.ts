@@ -13,7 +13,7 @@ import { Gate, HOUR_MS, logIn, ODD_KEYS, SESSION_APPS } from "./support.ts";
 
 const lastIndex = async (db: Client): Promise<number> => (await db.get("none")).index;
 
-describe.each(Object.entries(SESSION_APPS))("store rule 183: %s", (_, startApp) => {
+describe.each(Object.entries(SESSION_APPS))("%s", (_, startApp) => {
   test("a login and a change hold at another instance, until the logout", async () => {
     await using db = await testCluster();
     const [a, b] = await Promise.all([startApp(db), startApp(db.connect())]);
@@ -104,7 +104,7 @@ function promisesOf(db: Client, options?: SessionStoreOptions) {
   };
 }
 
-test("store rule 182: a session of any id is kept apart, and ends after a day without a cookie that ends", async () => {
+test("a session of any id is kept apart, and ends after a day without a cookie that ends", async () => {
   await using db = await testCluster();
   const [store, other] = [promisesOf(db), promisesOf(db, { name: "other", ttlMs: 1000 })];
   await other.set("", { cookie: {} });
@@ -120,7 +120,7 @@ test("store rule 182: a session of any id is kept apart, and ends after a day wi
   expect((await db.range()).entries).toEqual([]);
 });
 
-test("store rule 183: a session is written if a request changes it back, or copies it to another id", async () => {
+test("a session is written if a request changes it back, or copies it to another id", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);
   await store.set("a", { cookie: {}, n: 1 });
@@ -135,7 +135,7 @@ test("store rule 183: a session is written if a request changes it back, or copi
   ]);
 });
 
-test("store rule 183: the request that has created a session cannot undo its logout", async () => {
+test("the request that has created a session cannot undo its logout", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);
   const created = { cookie: {}, n: 1 };
@@ -149,7 +149,7 @@ test("store rule 183: the request that has created a session cannot undo its log
   expect(await store.get("a")).toBeNull();
 });
 
-test("store rule 183: a session from all can be changed, but does not come back after its logout", async () => {
+test("a session from all can be changed, but does not come back after its logout", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);
   for (const id of ["a", "b"]) await store.set(id, { cookie: {}, n: 1 });
@@ -162,7 +162,7 @@ test("store rule 183: a session from all can be changed, but does not come back 
   expect(await store.all()).toMatchObject([{ id: "b", n: 2 }]);
 });
 
-test("store rule 183: a get does not overtake a set or a destroy that is not awaited", async () => {
+test("a get does not overtake a set or a destroy that is not awaited", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);
 
@@ -173,7 +173,7 @@ test("store rule 183: a get does not overtake a set or a destroy that is not awa
   expect([loaded, changed, ended]).toMatchObject([{ cookie: {} }, { n: 1 }, null]);
 });
 
-test("store rule 183: a millisecond that express-session loses of originalMaxAge is no change", async () => {
+test("a millisecond that express-session loses of originalMaxAge is no change", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);
   await store.set("a", { cookie: { originalMaxAge: HOUR_MS } });
@@ -186,7 +186,7 @@ test("store rule 183: a millisecond that express-session loses of originalMaxAge
 
 const of = (generation: string) => ({ cookie: {}, __fastifySessionMetadata: { generation } });
 
-test("store rule 183: compareAndSet replaces only the expected generation, and writes no unchanged session", async () => {
+test("compareAndSet replaces only the expected generation, and writes no unchanged session", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);
   const refused = { status: "rejected", reason: { code: "ENOENT" } };

@@ -26,7 +26,7 @@ function spyOnWarnings() {
   return warn;
 }
 
-test("store rule 186: broadcasts reach their rooms and namespaces on all servers", async () => {
+test("broadcasts reach their rooms and namespaces on all servers", async () => {
   const { a, b, c } = await setUp();
   const sockets = [a.join("/", "red"), b.join("/", "red"), c.join("/"), c.join("/other", "red")];
   const received = (await Promise.all(sockets)).map(untilEnd);
@@ -43,7 +43,7 @@ test("store rule 186: broadcasts reach their rooms and namespaces on all servers
   ).toEqual([["all", "local", "red"], ["all", "red"], ["all", "not red"], ["other"]]);
 });
 
-test("store rule 186: the clients of other servers get the same data as those of the sender", async () => {
+test("the clients of other servers get the same data as those of the sender", async () => {
   const { a, b } = await setUp();
   const [own, other] = (await Promise.all([a.join(), b.join()])).map(untilEnd);
   const user = { name: "ann", password: "hidden", toJSON: () => ({ name: "ann" }) };
@@ -71,7 +71,7 @@ test("store rule 186: the clients of other servers get the same data as those of
   expect(JSON.stringify(await other)).toBe(JSON.stringify(await own));
 });
 
-test("store rule 186: all clients get the data as it was at the emit, although it changes afterwards", async () => {
+test("all clients get the data as it was at the emit, although it changes afterwards", async () => {
   const { a, b } = await setUp();
   const received = (await Promise.all([a.join(), b.join()])).map(untilEnd);
 
@@ -81,7 +81,7 @@ test("store rule 186: all clients get the data as it was at the emit, although i
   for (const events of received) expect(await events).toEqual([1, 2].map((n) => ["state", { n }]));
 });
 
-test("store rule 186: with another parser, packets and acknowledgements keep the types that it supports", async () => {
+test("with another parser, packets and acknowledgements keep the types that it supports", async () => {
   class Encoder {
     encode = (packet: unknown) => [serialize(packet)];
   }
@@ -96,7 +96,7 @@ test("store rule 186: with another parser, packets and acknowledgements keep the
   expect(await a.io.timeout(30_000).emitWithAck("echo", data)).toEqual([data]);
 });
 
-test("store rule 186: rooms keep their names, and the limits for the packets of clients do not apply between servers", async () => {
+test("rooms keep their names, and the limits for the packets of clients do not apply between servers", async () => {
   const { a, b } = await setUp();
   await b.join("/", "\ud800");
   const data = Array.from({ length: 11 }, (_, n) => Buffer.of(n));
@@ -105,7 +105,7 @@ test("store rule 186: rooms keep their names, and the limits for the packets of 
   expect(await a.io.in("\ud800").fetchSockets()).toMatchObject([{ data }]);
 });
 
-test("store rule 186: packets of all sizes around that of a part arrive in order", async () => {
+test("packets of all sizes around that of a part arrive in order", async () => {
   const { db, a, b } = await setUp();
   const received = untilEnd(await b.join());
   const parts = await db.channel<{ bytes: Uint8Array }>("socket.io/default").subscribe();
@@ -124,7 +124,7 @@ test("store rule 186: packets of all sizes around that of a part arrive in order
   expect(all.map(([, bytes], n) => sent[n]?.equals(bytes as Buffer))).toEqual(sent.map(() => true));
 });
 
-test("store rule 186: a request gets the answers of all servers, and no other server gets them", async () => {
+test("a request gets the answers of all servers, and no other server gets them", async () => {
   const { a, b, c } = await setUp();
   const sockets = await Promise.all([a.join(), b.join(), c.join()]);
   for (const [n, socket] of sockets.entries())
@@ -142,7 +142,7 @@ test("store rule 186: a request gets the answers of all servers, and no other se
   expect(ofOther).not.toHaveBeenCalled();
 });
 
-test("store rule 186: a server that has missed packets emits gap, and goes on after a listener has thrown", async () => {
+test("a server that has missed packets emits gap, and goes on after a listener has thrown", async () => {
   const { db, a, b } = await setUp();
   const warn = spyOnWarnings();
   const received = untilEnd(await b.join());
@@ -159,7 +159,7 @@ test("store rule 186: a server that has missed packets emits gap, and goes on af
   expect(warn.mock.calls.join()).toMatch(/missed packets.*has failed: a bug/);
 });
 
-test("store rule 186: a packet that cannot be sent reaches the own clients, is logged, and is a gap for other servers", async () => {
+test("a packet that cannot be sent reaches the own clients, is logged, and is a gap for other servers", async () => {
   const { db, a, b } = await setUp();
   const warn = spyOnWarnings();
   const [own, other] = (await Promise.all([a.join(), b.join()])).map(untilEnd);
@@ -174,7 +174,7 @@ test("store rule 186: a packet that cannot be sent reaches the own clients, is l
   expect(warn.mock.calls.join()).toContain("may have missed packets");
 });
 
-test("store rule 186: the beginning of one packet and the end of another one are not delivered as a packet", async () => {
+test("the beginning of one packet and the end of another one are not delivered as a packet", async () => {
   const { db, a, b } = await setUp();
   const received = untilEnd(await b.join());
   const channel = db.channel("socket.io/default");
@@ -194,7 +194,7 @@ test("store rule 186: the beginning of one packet and the end of another one are
   expect(JSON.stringify(messages)).not.toContain("file");
 });
 
-test("store rule 186: a server that has clients before it gets packets emits gap", async () => {
+test("a server that has clients before it gets packets emits gap", async () => {
   const db = await testCluster();
   onTestFinished(() => db.close());
   spyOnWarnings();

@@ -24,7 +24,7 @@ const ATTACKS = [
   `Object.assign(document.forms[0], { action: url, method: "post", enctype: "text/plain" }).submit()`,
 ];
 
-test("a page cannot write with fetch, a beacon or a form, nor after its name was pointed at the server (http rule 9)", async ({
+test("a page cannot write with fetch, a beacon or a form, nor after its name was pointed at the server", async ({
   skip,
 }) => {
   skip(CHROMIUM === undefined, WHY_NOT);

@@ -8,7 +8,7 @@ import { Members, LONG_TIMEOUT, seats, start } from "./support.ts";
 
 const index = expect.any(Number) as number;
 
-test("the calls for keys have the results of Client, and a missing key or a mismatch has the status 200 (http rule 4)", async () => {
+test("the calls for keys have the results of Client, and a missing key or a mismatch has the status 200", async () => {
   const { front } = await start();
 
   expect(await front.call("keys/get", { key: "a" })).toEqual({ index });
@@ -38,7 +38,7 @@ test("the calls for keys have the results of Client, and a missing key or a mism
   expect(await front.call("keys/get", { key: "n", consistency: "lease" })).toEqual({ index });
 });
 
-test("keys with any characters and all kinds of values arrive unchanged in both directions (http rules 7 and 8) @slow", async () => {
+test("keys with any characters and all kinds of values arrive unchanged in both directions @slow", async () => {
   const { front, client } = await start();
   const keys = ["a//b/", "../..", "%2F%", "a\0b", "🦊/é", " ?#"];
   const bytes = new Uint8Array([0, 255, 254]);
@@ -89,7 +89,7 @@ test.each(
     ["watch/next", "{}", "either a key or a prefix"],
   ].map(([name = "", body, problem = ""]) => ({ name, body, problem })),
 )(
-  "$name refuses a request with 400 and says: $problem (http rule 8)",
+  "$name refuses a request with 400 and says: $problem",
   async ({ name, body, problem }) => {
     const members = await Members.start();
     const front = await members.front();
@@ -134,7 +134,7 @@ test("a transaction writes keys and adds jobs together, and reports a conflict o
   expect((await client.queue("mail").get("j"))?.data).toEqual({ order: 7 });
 });
 
-test("a watch continues at another server with the position of its last event (http rule 1)", async () => {
+test("a watch continues at another server with the position of its last event", async () => {
   const { members, front, client } = await start();
   await client.put("c/a", 1);
   const state = await front.call("watch/next", { prefix: "c/" });
@@ -147,7 +147,7 @@ test("a watch continues at another server with the position of its last event (h
   expect((await next)["changes"]).toEqual([{ type: "delete", key: "c/a", index: deletion.index }]);
 });
 
-test("a lock is requested, awaited and released through different servers, in turn with a Client (http rule 1)", async () => {
+test("a lock is requested, awaited and released through different servers, in turn with a Client", async () => {
   const { members, front, client } = await start();
   const other = await members.front();
   const { lease } = await front.call("leases/grant", { holder: "backup.sh" });
@@ -228,7 +228,7 @@ test("a worker gets the jobs of a Client with JSON data, and ends each one in it
   expect((await front.post("workers/jobs", worker)).status).toBe(410);
 });
 
-test("a server whose client is at a follower delivers jobs, although it gets no write (http rule 1)", async () => {
+test("a server whose client is at a follower delivers jobs, although it gets no write", async () => {
   const { members, front, client } = await start();
   const follower = members.nodes.find((node) => node.status().role === "follower");
   const other = await members.front({}, { endpoints: [`${follower?.id}:1`] });
@@ -252,7 +252,7 @@ test("the job of a worker whose lease has ended names the holder of the lease", 
   expect(job?.error).toMatch(/^the process mailer-7 that ran the job has died/);
 });
 
-test("a job whose data is not JSON fails with a reason, and the worker gets the others (store rule 105)", async () => {
+test("a job whose data is not JSON fails with a reason, and the worker gets the others", async () => {
   const { members, front, client } = await start();
   const link = members.network.clientLink("odd");
   const options = { endpoints: ["n1:1"], link, clock: members.clock, stateMachine: STORE_NAME };
@@ -352,7 +352,7 @@ test("a module runs commands and queries, a query writes nothing, and an error h
   });
 });
 
-test("store rule 170: a date can have any offset, and an invalid one is refused", async () => {
+test("a date can have any offset, and an invalid one is refused", async () => {
   const { front, client } = await start();
   const put = ($date: unknown) =>
     front.post("keys/put", { key: "k", value: [{ $date, $bytes: null }] });
@@ -364,7 +364,7 @@ test("store rule 170: a date can have any offset, and an invalid one is refused"
   expect((await client.get("k")).value).toEqual([new Date("2030-01-31T12:00Z")]);
 });
 
-test("a caller cannot use the lease of another client, although the client of the server is an operator (http rule 14)", async () => {
+test("a caller cannot use the lease of another client, although the client of the server is an operator", async () => {
   const { front, client } = await start();
   await client.lock("l").acquire();
   const locks = await client.listLocks();
@@ -427,7 +427,7 @@ test("a repeated job exists, other data gets 409, and replace returns the id of 
   expect(await front.call("jobs/enqueue", change)).toMatchObject({ id, status: "replaced" });
 });
 
-test("store rule 370: a worker does not get a job that has started as a workflow @slow", async () => {
+test("a worker does not get a job that has started as a workflow @slow", async () => {
   const { front, client } = await start();
   const [queue, stopping] = [client.queue("q"), new AbortController()];
   const order = workflow(async (_, flow) => {

@@ -82,7 +82,7 @@ test("all curl lines of the guide print what the guide shows", async ({ skip }) 
   expect(masked(stdout)).toBe(masked(shown.join("")));
 });
 
-test("the guide lists each call, and says whether it is safe to repeat like the table of routes (http rule 5)", () => {
+test("the guide lists each call, and says whether it is safe to repeat like the table of routes", () => {
   const rows = [...guide.matchAll(/^\| `([a-z/-]+)` \|.* \| (yes|no) \|$/gm)];
 
   expect(rows.map(([, name, isSafe]) => [name, isSafe])).toEqual(
@@ -90,7 +90,7 @@ test("the guide lists each call, and says whether it is safe to repeat like the 
   );
 });
 
-test("the server answers polls on SIGTERM, finishes a request, ends no lease, and exits with 0 (http rule 13)", async () => {
+test("the server answers polls on SIGTERM, finishes a request, ends no lease, and exits with 0", async () => {
   const { address, client } = await startStore();
   const { program, front } = await startServer(address);
   const { lease } = await front.call("leases/grant", { holder: "backup.sh", ttlMs: 60_000 });
@@ -115,7 +115,7 @@ test("the server answers polls on SIGTERM, finishes a request, ends no lease, an
   );
 });
 
-test("after a restore, an old lease gets 410 although its index has a lease, and an old position delivers the state (http rule 3)", async () => {
+test("after a restore, an old lease gets 410 although its index has a lease, and an old position delivers the state", async () => {
   const [folder, address] = [await temporaryFolder(), `127.0.0.1:${await freePorts()}`];
   const launch = async (data: string) => {
     const options = ["--id", "n1", "--peers", `n1=${address}`, "--data", join(folder, data)];
@@ -168,7 +168,7 @@ test("after a restore, an old lease gets 410 although its index has a lease, and
   expect((await idle.call("watch/next", { key: "k", after: foreign }))["type"]).toBe("state");
 });
 
-test("a server with HTTPS and a token file answers a caller that has the token, and never prints it (http rule 10)", async ({
+test("a server with HTTPS and a token file answers a caller that has the token, and never prints it", async ({
   skip,
 }) => {
   skip(!hasTools, "curl, jq or bash was not found");
@@ -211,7 +211,7 @@ test("a server with HTTPS and a token file answers a caller that has the token, 
   });
 });
 
-test("a server that gets the secret is only an application, and shares its leases with those that get its token or that of an operator (http rule 14)", async () => {
+test("a server that gets the secret is only an application, and shares its leases with those that get its token or that of an operator", async () => {
   const [secret, folder] = [createSecret(), await temporaryFolder()];
   const { address, client } = await startStore(secret);
   const startWith = async (name: string, text: string): Promise<Caller> => {
@@ -236,7 +236,7 @@ test("a server that gets the secret is only an application, and shares its lease
   expect(await client.listLeases()).toHaveLength(2);
 });
 
-test("SIGHUP makes the server load its secret, its token and its certificate again, unless they are invalid (http rule 15)", async () => {
+test("SIGHUP makes the server load its secret, its token and its certificate again, unless they are invalid", async () => {
   const [old, next, folder] = [createSecret(), createSecret(), await temporaryFolder()];
   const { address, transport } = await startStore(old);
   const write = async (secret: string, token: string, owner: string): Promise<string[]> => {
@@ -288,7 +288,7 @@ test("SIGHUP makes the server load its secret, its token and its certificate aga
   for (const text of ["hidden", old, next, first, second]) expect(stderr).not.toContain(text);
 });
 
-test("quorate http refuses to listen beyond loopback without protection, with the exit code 2 (http rule 10)", async () => {
+test("quorate http refuses to listen beyond loopback without protection, with the exit code 2", async () => {
   const { code, stderr } = await new Program("http", "--listen", "0.0.0.0:0").ended;
 
   expect([code, stderr]).toEqual([

@@ -1,4 +1,4 @@
-/** Tests what is special about `Request` and `Response` (http rule 17). `test/package/frameworks.test.ts` uses real frameworks. */
+/** Tests what is special about `Request` and `Response`. `test/package/frameworks.test.ts` uses real frameworks. */
 
 import { expect, test, vi } from "vitest";
 import { collectGarbage } from "../../support/garbage.ts";

@@ -26,7 +26,7 @@ function arrival(http: Server, bytes: number): Promise<ServerResponse> {
   });
 }
 
-test("each poll answers that nothing has happened when its time is over, and a request for a lock keeps its place (http rule 6) @slow", async () => {
+test("each poll answers that nothing has happened when its time is over, and a request for a lock keeps its place @slow", async () => {
   const { front, client } = await start();
   const lease = await front.grant();
   const held = await client.lock("l").acquire();
@@ -55,7 +55,7 @@ test("each poll answers that nothing has happened when its time is over, and a r
   expect((await front.call("locks/acquire", lock))["status"]).toBe("granted");
 });
 
-test("a closed connection ends its poll, but releases nothing (http rule 6)", async () => {
+test("a closed connection ends its poll, but releases nothing", async () => {
   const { front, client } = await start();
   const lease = await front.grant();
   await client.lock("l").acquire();
@@ -72,7 +72,7 @@ test("a closed connection ends its poll, but releases nothing (http rule 6)", as
   expect(await client.listLocks()).toHaveLength(2);
 });
 
-test("a renewal needs less than a second next to 1,000 polls and 100 slow connections, and a further poll gets 429 (http rule 6) @slow", async ({
+test("a renewal needs less than a second next to 1,000 polls and 100 slow connections, and a further poll gets 429 @slow", async ({
   skip,
 }) => {
   skip(connectionLimits().files < 4096, "this process may open too few files");
@@ -110,7 +110,7 @@ test("a renewal needs less than a second next to 1,000 polls and 100 slow connec
   await front.call("locks/acquire", { name: "l", lease, request: 1 });
 });
 
-test("a request of a web page is refused and writes nothing (http rule 9)", async () => {
+test("a request of a web page is refused and writes nothing", async () => {
   const { front, client } = await start({ allowedHosts: ["Store.internal"] });
   const statusWith = async (headers: Record<string, string>): Promise<number> =>
     (await front.post("keys/put", PUT, headers)).status;
@@ -129,7 +129,7 @@ test("a request of a web page is refused and writes nothing (http rule 9)", asyn
     expect(await statusWith({ host, "content-type": "application/json; charset=utf-8" })).toBe(200);
 });
 
-test("a server with a token accepts any Host, and refuses other callers before their body (http rule 10)", async () => {
+test("a server with a token accepts any Host, and refuses other callers before their body", async () => {
   const { front } = await start({ token: TOKEN });
   const statusWith = async (authorization: string): Promise<number> =>
     (await front.post("keys/put", PUT, { authorization, host: "store.example" })).status;
@@ -143,7 +143,7 @@ test("a server with a token accepts any Host, and refuses other callers before t
   expect((await fetch(`${front.url}/readyz`, { method: "HEAD" })).status).toBe(200);
 });
 
-test("a server refuses a short token without quoting it, and an open address without TLS and a token (http rule 10)", async () => {
+test("a server refuses a short token without quoting it, and an open address without TLS and a token", async () => {
   const client = new Members().client();
 
   const short = serveHttp(client, { listen: "127.0.0.1:0", token: "hunter2" });
@@ -154,7 +154,7 @@ test("a server refuses a short token without quoting it, and an open address wit
   }
 });
 
-test("a body above 8 MiB gets 413 with or without a declared length (http rule 11) @slow", async () => {
+test("a body above 8 MiB gets 413 with or without a declared length @slow", async () => {
   const { front } = await start();
   const large = JSON.stringify(PUT).padEnd(8 * MIB + 1);
 
@@ -164,7 +164,7 @@ test("a body above 8 MiB gets 413 with or without a declared length (http rule 1
   expect((await front.send("POST", "/v1/keys/put", large.slice(0, -1))).status).toBe(200);
 });
 
-test("a body that has not arrived after 10 seconds gets 408, and its connection ends (http rule 11)", async () => {
+test("a body that has not arrived after 10 seconds gets 408, and its connection ends", async () => {
   const { front, http } = await (await Members.start()).handler();
   const arrived = arrival(http, 1);
   const slow = await front.begin("keys/put", "{", 99);
@@ -177,7 +177,7 @@ test("a body that has not arrived after 10 seconds gets 408, and its connection 
   await closed;
 });
 
-test("a large request gets 429 while 64 MiB of bodies are in progress, and a renewal succeeds (http rule 11) @slow", async () => {
+test("a large request gets 429 while 64 MiB of bodies are in progress, and a renewal succeeds @slow", async () => {
   const { front, http } = await (await Members.start()).handler();
   const lease = await front.grant();
   const statusOfLarge = async (): Promise<number> =>
@@ -200,7 +200,7 @@ test("a large request gets 429 while 64 MiB of bodies are in progress, and a ren
   expect(await statusOfLarge()).toBe(200);
 });
 
-test("unread answers count toward the limit of 64 MiB, and their connections close after a minute (http rule 11) @slow", async () => {
+test("unread answers count toward the limit of 64 MiB, and their connections close after a minute @slow", async () => {
   const members = await Members.start();
   const { front, http } = await members.handler();
   await members.client().put("big", "x".repeat(MIB));
@@ -227,7 +227,7 @@ test("unread answers count toward the limit of 64 MiB, and their connections clo
   expect(await statusOfLarge()).toBe(200);
 });
 
-test("the state of a watch above 8 MiB gets 413 with the advice to use a longer prefix (http rule 11) @slow", async () => {
+test("the state of a watch above 8 MiB gets 413 with the advice to use a longer prefix @slow", async () => {
   const { front, client } = await start();
   for (let number = 1; number <= 9; number += 1) await client.put(`big/${number}`, "x".repeat(MIB));
 
@@ -238,7 +238,7 @@ test("the state of a watch above 8 MiB gets 413 with the advice to use a longer 
   for (const state of await Promise.all(states)) expect(state["changes"]).toHaveLength(1);
 });
 
-test("silent connections are limited, and do not displace a caller (http rule 11) @slow", async () => {
+test("silent connections are limited, and do not displace a caller @slow", async () => {
   manualSystemTimers();
   const { front } = await start();
   const caller = await front.begin("keys/get", '{"key":"k"}');
@@ -253,7 +253,7 @@ test("silent connections are limited, and do not displace a caller (http rule 11
   await front.call("keys/put", PUT);
 });
 
-test("a connection without a complete head ends after 10 seconds, but not that of a caller (http rule 11)", async () => {
+test("a connection without a complete head ends after 10 seconds, but not that of a caller", async () => {
   const clock = manualSystemTimers();
   const { front } = await start();
   const slow = await strangers(Number(new URL(front.url).port), 1, { says: "POST /v1/ke" });
@@ -268,7 +268,7 @@ test("a connection without a complete head ends after 10 seconds, but not that o
   expect(caller.readyState).toBe("open");
 });
 
-test("a server has a maximum number of connections (http rule 11)", async () => {
+test("a server has a maximum number of connections", async () => {
   const listen = vi.spyOn(NetServer.prototype, "listen");
   onTestFinished(() => listen.mockRestore());
   await start();
@@ -278,7 +278,7 @@ test("a server has a maximum number of connections (http rule 11)", async () => 
   expect(server?.maxConnections).toBeLessThanOrEqual(Math.min(10_000, connectionLimits().files));
 });
 
-test("a server that closes answers each kind of poll at once, and ends no lease (http rule 13)", async () => {
+test("a server that closes answers each kind of poll at once, and ends no lease", async () => {
   const { front, client } = await start();
   const lease = await front.grant();
   await client.lock("l").acquire();
@@ -300,7 +300,7 @@ test("a server that closes answers each kind of poll at once, and ends no lease 
   expect(await client.listLocks()).toHaveLength(2);
 });
 
-test("a server keeps idle connections for 75 seconds (http rule 12)", async () => {
+test("a server keeps idle connections for 75 seconds", async () => {
   const { front } = await start();
 
   const { headers } = await front.post("keys/put", PUT);
@@ -326,7 +326,7 @@ test("the handler works in a server of a service, with a test cluster, and answe
   });
 });
 
-test("a connection without the token gets only one request parsed (http rule 16) @slow", async () => {
+test("a connection without the token gets only one request parsed @slow", async () => {
   const token = "t".repeat(16);
   const port = Number(new URL((await start({ token })).front.url).port);
 

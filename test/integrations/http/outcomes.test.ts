@@ -20,7 +20,7 @@ async function droppingProxy(front: Front): Promise<Caller> {
   return new Caller(`http://127.0.0.1:${(proxy.address() as AddressInfo).port}`);
 }
 
-test("all safe calls and a transaction with a guard key take effect once if each answer is dropped once (http rule 5)", async () => {
+test("all safe calls and a transaction with a guard key take effect once if each answer is dropped once", async () => {
   const { members, front, client } = await start();
   const proxy = await droppingProxy(await members.front());
   const repeated = new Set<string>();
@@ -66,7 +66,7 @@ test("all safe calls and a transaction with a guard key take effect once if each
   expect(safe.filter((name) => !repeated.has(name))).toEqual([]);
 });
 
-test("while no majority is connected, a write that may take effect gets 504, and none that gets 503 takes effect later (http rule 4)", async () => {
+test("while no majority is connected, a write that may take effect gets 504, and none that gets 503 takes effect later", async () => {
   const { members, client } = await start();
   const front = await members.front({}, { timeoutMs: 300 });
   while ((await front.post("keys/put", { key: "first", value: 0 })).status !== 200);
@@ -96,7 +96,7 @@ test("while no majority is connected, a write that may take effect gets 504, and
   expect(await front.send("GET", "/readyz")).toMatchObject({ body: { status: "ready" } });
 });
 
-test("a lease ends although its caller waits in polls, and its renewal then gets 410 (http rules 2 and 4)", async () => {
+test("a lease ends although its caller waits in polls, and its renewal then gets 410", async () => {
   const { front, client } = await start();
   const lease = await front.grant(2000);
   await front.call("keys/put", { key: "k", value: 1, lease });
@@ -160,7 +160,7 @@ function send(to: Front, lease: string, name: string, body: string | Uint8Array)
 }
 
 test.for([1, 2, 3])(
-  "arbitrary JSON and bytes get no 500 at any route, and a request that gets 400 leaves no entry in the log: part %i of 3 (http rule 4)",
+  "arbitrary JSON and bytes get no 500 at any route, and a request that gets 400 leaves no entry in the log: part %i of 3",
   async (part) => {
     const { front } = await start();
     const firing = setInterval(() => front.timers().forEach((fire) => fire()), 10);

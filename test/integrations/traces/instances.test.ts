@@ -1,4 +1,4 @@
-/** Tests traces with real processes, the real SDK and its instrumentation of HTTP (store rule 301). */
+/** Tests traces with real processes, the real SDK and its instrumentation of HTTP. */
 // @module-tag slow
 
 import { fork } from "node:child_process";

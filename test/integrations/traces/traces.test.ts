@@ -1,4 +1,4 @@
-/** Tests `instrument` with the real SDK of OpenTelemetry (store rules 300, 301, 302 and 303). */
+/** Tests `instrument` with the real SDK of OpenTelemetry. */
 
 import * as otel from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
@@ -602,7 +602,7 @@ function poster(client: Client, more: Record<string, string>) {
   };
 }
 
-describe("HTTP (http rule 18)", () => {
+describe("HTTP", () => {
   test.each([true, false])(
     "traceparent reaches jobs and signals (traced: %s) @slow",
     async (isTraced) => {

@@ -30,7 +30,7 @@ async function leaveAbandoned(shop: Shop): Promise<void> {
   shop.events.length = 0;
 }
 
-test("two-phase rule 3: recovery waits for a slow coordinator", async () => {
+test("recovery waits for a slow coordinator", async () => {
   const shop = await Shop.start();
   const gate = new Gate();
   shop.b.before.prepare = gate.wait;
@@ -43,7 +43,7 @@ test("two-phase rule 3: recovery waits for a slow coordinator", async () => {
   expect(await shop.state()).toEqual(EVERYWHERE);
 });
 
-test("two-phase rule 3: recovery ends nothing while it only reaches a member that is cut off @slow", async () => {
+test("recovery ends nothing while it only reaches a member that is cut off @slow", async () => {
   const shop = await Shop.start();
   const { cluster } = shop.world;
   const [follower] = cluster.followersOf(await cluster.leader());
@@ -61,7 +61,7 @@ test("two-phase rule 3: recovery ends nothing while it only reaches a member tha
   expect(await shop.state()).toEqual({ ...EVERYWHERE, b: [], prepared: 1, records: 1 });
 });
 
-test("two-phase rules 6 and 11: recovery aborts a prepare that arrives after its abort, and a repeated run has a new id", async () => {
+test("recovery aborts a prepare that arrives after its abort, and a repeated run has a new id", async () => {
   const shop = await Shop.start();
   const { orders } = shop.process();
   const gate = new Gate();
@@ -78,7 +78,7 @@ test("two-phase rules 6 and 11: recovery aborts a prepare that arrives after its
   expect(shop.events).toMatchObject([{ type: "aborted", name: "orders", participant: "b", id }]);
 });
 
-test("two-phase rules 7 and 11: processes that know one participant each finish a transaction together", async () => {
+test("processes that know one participant each finish a transaction together", async () => {
   const shop = await Shop.start();
   const id = await leaveDecided(shop, ["a", "b"]);
   const { client } = shop.process();
@@ -97,7 +97,7 @@ test("two-phase rules 7 and 11: processes that know one participant each finish 
   expect(await shop.state()).toEqual(EVERYWHERE);
 });
 
-test("two-phase rule 7: several processes recover one transaction in their first round", async () => {
+test("several processes recover one transaction in their first round", async () => {
   const shop = await Shop.start();
   await leaveDecided(shop, ["a", "b"]);
 
@@ -112,7 +112,7 @@ test.each([
   ["is down", refuse, "connection refused"],
   ["hangs", hang, "no answer within 10000 ms"],
 ])(
-  "two-phase rules 8 and 11: a participant that %s delays no other one @slow",
+  "a participant that %s delays no other one @slow",
   async (_, fault, text) => {
     const shop = await Shop.start();
     shop.a.before = { commit: fault, abort: fault, prepared: fault };
@@ -136,7 +136,7 @@ test.each([
   },
 );
 
-test("two-phase rule 11: a transaction that finishes while recovery looks at it is not reported as aborted", async () => {
+test("a transaction that finishes while recovery looks at it is not reported as aborted", async () => {
   const shop = await Shop.start();
   const id = await leaveDecided(shop, ["b"]);
   await shop.recover(100);
@@ -182,7 +182,7 @@ describe.each([0, 1, 10])(
   "members that were started from copies, %i writes before a transaction",
   (gap) => {
     test.each([0, 40])(
-      "two-phase rule 9: recovery only reports its id after %i new writes @slow",
+      "recovery only reports its id after %i new writes @slow",
       async (writes) => {
         const shop = await Shop.start();
         const { cluster } = shop.world;
@@ -227,7 +227,7 @@ test.each([
   { pending: [{ toString: 1 }] },
   { decidedAt: { valueOf: 1, toString: 1 } },
   { decidedAt: 1e300 },
-])("two-phase rule 12: recovery, lists and metrics skip a record with %j", async (change) => {
+])("recovery, lists and metrics skip a record with %j", async (change) => {
   const shop = await Shop.start();
   const { client } = shop.process();
   const id = await leaveDecided(shop, ["b"]);
@@ -246,7 +246,7 @@ test.each([
   expect(shop.warnings).toEqual([]);
 });
 
-test("store rule 109: the log of a client escapes the control characters in a record of another one", async () => {
+test("the log of a client escapes the control characters in a record of another one", async () => {
   const shop = await Shop.start();
   const { client } = shop.process();
   const id = await leaveDecided(shop, ["b"]);

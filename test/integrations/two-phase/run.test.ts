@@ -33,7 +33,7 @@ test("a transaction changes both participants and the store, and returns the res
   expect(shop.events).toEqual([]);
 });
 
-test("two-phase rule 1: nothing is prepared while the record is not acknowledged", async () => {
+test("nothing is prepared while the record is not acknowledged", async () => {
   const shop = await Shop.start();
   const { client, orders } = shop.process();
   await shop.clock.settle(client.put("connected", true));
@@ -45,7 +45,7 @@ test("two-phase rule 1: nothing is prepared while the record is not acknowledged
   expect(shop.a.calls).toEqual([]);
 });
 
-test("two-phase rules 2 and 10: a decision that arrives after the TTL fails, and the function is not repeated", async () => {
+test("a decision that arrives after the TTL fails, and the function is not repeated", async () => {
   const shop = await Shop.start();
   const { client, orders } = shop.process();
   shop.b.before.prepare = () => shop.world.kill(client);
@@ -68,7 +68,7 @@ test.each([
   ["was lost", NOWHERE, true],
   ["was committed", EVERYWHERE, false],
 ])(
-  "two-phase rule 4: if a decision without an answer %s, recovery finishes the transaction",
+  "if a decision without an answer %s, recovery finishes the transaction",
   async (_, state, isLost) => {
     const shop = await Shop.start();
     const { client, orders } = shop.process();
@@ -144,7 +144,7 @@ test.each<[string, (tx: Tx, shop: Shop) => unknown, string, string]>([
     "RAFT_INVALID_COMMAND",
     'cannot append "orders"',
   ],
-])("two-phase rules 5 and 10: nothing remains if %s", async (_, then, code, text) => {
+])("nothing remains if %s", async (_, then, code, text) => {
   const shop = await Shop.start();
 
   const error = await shop.failure(
@@ -160,7 +160,7 @@ test.each<[string, (tx: Tx, shop: Shop) => unknown, string, string]>([
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
-test("two-phase rule 13: the outcome is unknown if a participant may have committed by itself, whatever the function throws", async () => {
+test("the outcome is unknown if a participant may have committed by itself, whatever the function throws", async () => {
   const shop = await Shop.start();
   const cause = new RaftError("RAFT_NOT_PREPARED", "it has committed", { outcome: "unknown" });
   shop.b.before.prepare = () => Promise.reject(cause);
@@ -175,7 +175,7 @@ test.each<[string, (tx: Tx) => unknown]>([
   ["the time is over", hang],
   ["another participant fails first", (tx) => tx.prepare("a", refuse)],
   ["the function returns early", ignore],
-])("two-phase rule 13: a participant can still report its doubt after %s", async (_, then) => {
+])("a participant can still report its doubt after %s", async (_, then) => {
   const shop = await Shop.start();
   const cause = new RaftError("RAFT_NOT_PREPARED", "it has committed", { outcome: "unknown" });
 
@@ -194,7 +194,7 @@ test.each<[string, (tx: Tx) => unknown]>([
   expect(error).toMatchObject({ code: "RAFT_NOT_PREPARED", outcome: "unknown", cause });
 });
 
-test("two-phase rule 13: the outcome is unknown if a participant stays silent after it has begun its work", async () => {
+test("the outcome is unknown if a participant stays silent after it has begun its work", async () => {
   const shop = await Shop.start();
 
   const error = await shop.failure(shop.process().orders.run((tx) => tx.prepare("b", hang)));
@@ -204,7 +204,7 @@ test("two-phase rule 13: the outcome is unknown if a participant stays silent af
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
-test("two-phase rule 13: a participant cannot begin its work after the transaction was rejected @slow", async () => {
+test("a participant cannot begin its work after the transaction was rejected @slow", async () => {
   const shop = await Shop.start();
   const work = vi.fn<typeof write>(write);
   shop.b.before.prepare = () => new Promise<void>((done) => shop.clock.setTimer(20_000, done));
@@ -216,7 +216,7 @@ test("two-phase rule 13: a participant cannot begin its work after the transacti
   expect(work).not.toHaveBeenCalled();
 });
 
-test("two-phase rule 5: the signal of the caller ends a prepare and the transaction", async () => {
+test("the signal of the caller ends a prepare and the transaction", async () => {
   const shop = await Shop.start();
   const stop = new AbortController();
   let kept: Tx | undefined;
@@ -230,7 +230,7 @@ test("two-phase rule 5: the signal of the caller ends a prepare and the transact
   expect(await shop.state()).toEqual(NOWHERE);
 });
 
-test("two-phase rule 5: the participants are aborted without the cluster, and the error of the function is the cause", async () => {
+test("the participants are aborted without the cluster, and the error of the function is the cause", async () => {
   const shop = await Shop.start();
   const { client, orders } = shop.process();
   const cause = new Error("sold out");
@@ -251,7 +251,7 @@ test.each([
   ["is down", refuse],
   ["hangs", hang],
 ])(
-  "two-phase rules 7 and 8: a participant that %s after the decision is pending",
+  "a participant that %s after the decision is pending",
   async (_, fault) => {
     const shop = await Shop.start();
     const { client, orders } = shop.process();
@@ -269,7 +269,7 @@ test.each([
   },
 );
 
-test("two-phase rule 8: run resolves if its signal aborts and the cluster is lost after the decision", async () => {
+test("run resolves if its signal aborts and the cluster is lost after the decision", async () => {
   const shop = await Shop.start();
   const { client, orders } = shop.process();
   const stop = new AbortController();

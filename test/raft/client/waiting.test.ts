@@ -196,7 +196,7 @@ describe("a query of any state machine can wait", () => {
     await cluster.stop();
   });
 
-  test("store rule 102: a query leaves a member that is cut off, although that answers other calls of the client", async () => {
+  test("a query leaves a member that is cut off, although that answers other calls of the client", async () => {
     const { cluster, clock, wire, leader, connect } = await mailboxes();
     const id = cluster.followersOf(leader)[0]?.id ?? "";
     const client = connect(id);
@@ -215,7 +215,7 @@ describe("a query of any state machine can wait", () => {
     await cluster.stop();
   });
 
-  test("store rule 102: a query leaves a follower that no longer gets the log", async () => {
+  test("a query leaves a follower that no longer gets the log", async () => {
     const { cluster, clock, wire, leader, connect } = await mailboxes();
     const id = cluster.followersOf(leader)[0]?.id ?? "";
     const client = connect(id);
@@ -247,7 +247,7 @@ test("a query that waits at another member does not look like a rollback of the 
 });
 
 describe("a client waits for a member that is slow, but works", () => {
-  test("store rule 100: a query that takes five seconds runs once, and delays no write", async () => {
+  test("a query that takes five seconds runs once, and delays no write", async () => {
     const { cluster, clock, leader, connect, counts } = await mailboxes();
     const client = connect(leader.id);
 
@@ -290,7 +290,7 @@ describe("waiters of the store", () => {
     expect(await world.stop()).toBe(0);
   });
 
-  test("store rule 102: a client hears of a change within a second of writing again after its member has frozen", async () => {
+  test("a client hears of a change within a second of writing again after its member has frozen", async () => {
     const world = await World.start();
     const { cluster } = world;
     const { clock } = cluster;

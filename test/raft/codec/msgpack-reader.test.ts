@@ -38,14 +38,14 @@ function nested(depth: number): unknown {
   return depth === 0 ? 1 : [nested(depth - 1)];
 }
 
-test("store rule 110: the reader returns each value that msgpackr has encoded", async () => {
+test("the reader returns each value that msgpackr has encoded", async () => {
   const property = fc.property(value, (given) => {
     expect(comparable(readValue(encode(given)))).toEqual(comparable(given));
   });
   await fc.assert(property, { numRuns: 300 });
 });
 
-test("store rule 110: the reader either refuses changed bytes, or returns the same as msgpackr @slow", async () => {
+test("the reader either refuses changed bytes, or returns the same as msgpackr @slow", async () => {
   const code = fc.oneof(fc.nat(255), fc.integer({ min: 0xc0, max: 0xdf }));
   const edit = fc.tuple(fc.nat(), fc.nat(2), fc.array(code, { maxLength: 9 }));
   const property = fc.property(value, edit, (given, [at, removed, added]) => {
@@ -67,7 +67,7 @@ const halves = (count: number) => [Array(count - 2 - 500).fill(0), Array(500).fi
 
 const reading = (data: unknown) => () => readValue(encode(data));
 
-test("store rule 110: the limits are exact", () => {
+test("the limits of nesting and of the number of values are exact", () => {
   expect(reading(nested(MAX_DEPTH))).not.toThrow();
   expect(reading(nested(MAX_DEPTH + 1))).toThrow("more than 8 nested arrays");
   expect(reading(halves(MAX_VALUES))).not.toThrow();

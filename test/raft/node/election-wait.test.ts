@@ -3,7 +3,7 @@
 import { expect, test } from "vitest";
 import { Cluster } from "../../support/cluster.ts";
 
-test("store rule 97: calls during an election succeed on the new leader, and name it on the other member", async () => {
+test("calls during an election succeed on the new leader, and name it on the other member", async () => {
   const cluster = await Cluster.start({ diskMs: () => 5 });
   const former = await cluster.leader();
   await cluster.clock.advance(1000);
@@ -22,7 +22,7 @@ test("store rule 97: calls during an election succeed on the new leader, and nam
   await cluster.stop();
 });
 
-test("store rule 97: a member that is cut off delays calls only in the first 250 ms without a leader, and never a local read", async () => {
+test("a member that is cut off delays calls only in the first 250 ms without a leader, and never a local read", async () => {
   const cluster = await Cluster.start();
   const { clock } = cluster;
   const node = cluster.node((await cluster.leader()).id === "n1" ? "n2" : "n1");

@@ -250,7 +250,7 @@ test("each kind of request, command and query has a row in the table of the role
 
 describe.each(ROLES)("the role %s", (role) => {
   test.each(Object.entries(REQUESTS))(
-    "store rule 94: may send the requests of the kind %s that the table allows, and the others are refused and logged",
+    "may send the requests of the kind %s that the table allows, and the others are refused and logged",
     async (_, attempts) => {
       for (const [row, attempt] of attempts) {
         const world = await World.start();
@@ -280,12 +280,12 @@ describe("a command in another encoding", () => {
     ["a text with a length of 8 bits", [0, 0x91, 0xd9, 4, t, ...ick]],
     ["a list with a length of 16 bits", [0, 0xdc, 0, 1, 0xa4, t, ...ick]],
     ["a letter in two bytes", [0, 0x91, 0xa5, 0xc1, 0xb4, ...ick]],
-  ])("store rule 94: an application cannot send a tick as %s", async (_, bytes) => {
+  ])("an application cannot send a tick as %s", async (_, bytes) => {
     const world = await World.start();
     expect(await world.command(shop, Uint8Array.from(bytes))).toBe("RAFT_FORBIDDEN");
   });
 
-  test("store rule 94: needs a privilege if members decode it to a command that needs one", async () => {
+  test("needs a privilege if members decode it to a command that needs one", async () => {
     const change = fc.tuple(fc.nat(12), fc.nat(2), fc.uint8Array({ maxLength: 3 }));
     const changed = fc.tuple(fc.constantFrom(...examples), change).map(([command, edit]) => {
       const [at, removed, added] = edit;
@@ -312,7 +312,7 @@ async function holding(caller: Caller) {
 }
 
 describe("the lease of an application", () => {
-  test("store rule 122: the declarations have these places for a lease", () => {
+  test("the declarations have these places for a lease", () => {
     const operations = ["put", "compare-and-set"];
     const nested = ["transaction.then", "transaction.else", "finish.ends.done.operations"];
     expect([...commandsWithLease(1, 1).keys()]).toEqual(
@@ -348,7 +348,7 @@ describe("the lease of an application", () => {
       ["an application that calls itself http", shop, blog, encodeAsApplication],
       ["an operator that acts for the application http", shop, ann, encodeAsApplication],
     ])(
-      "store rules 95 and 122: %s cannot use the lease of %o in any place",
+      "%s cannot use the lease of %o in any place",
       async (_, holder, sender, encode) => {
         for (const place of places) {
           const { world, leases, foreign, own } = await start(holder, sender);
@@ -367,7 +367,7 @@ describe("the lease of an application", () => {
       },
     );
 
-    test("store rule 122: an application can give its own lease to a key in each place", async () => {
+    test("an application can give its own lease to a key in each place", async () => {
       for (const place of commandsWithLease(1, 1).keys()) {
         if (!place.endsWith(".id") || place.startsWith("effects")) continue;
         const { world, leases, own } = await start(shop, blog);
@@ -379,7 +379,7 @@ describe("the lease of an application", () => {
     });
   });
 
-  test("store rule 95: the log names an application that uses the lease of another client", async () => {
+  test("the log names an application that uses the lease of another client", async () => {
     const { world, id } = await holding(shop);
     await world.command(blog, { type: "end-lease", lease: id.lease });
     expect(world.log).toContain(
@@ -387,7 +387,7 @@ describe("the lease of an application", () => {
     );
   });
 
-  test("store rule 122: no command contains an operation that needs a higher role than the command", () => {
+  test("no command contains an operation that needs a higher role than the command", () => {
     const inner = allPlaces()
       .flatMap(({ path }) => path.slice(1, -1))
       .filter((name) => name in commands);
@@ -396,7 +396,7 @@ describe("the lease of an application", () => {
     );
   });
 
-  test("store rule 95: keeps its owner after a restart, and each client with this name can end it", async () => {
+  test("keeps its owner after a restart, and each client with this name can end it", async () => {
     const { world, locks, id } = await holding(shop);
     await world.restart();
     const end = { type: "end-lease", lease: id.lease } as const;
@@ -405,7 +405,7 @@ describe("the lease of an application", () => {
     expect(await locks()).toEqual([]);
   });
 
-  test("store rule 95: an operator can act for the application http, but another application keeps its own name", async () => {
+  test("an operator can act for the application http, but another application keeps its own name", async () => {
     const { world, locks, id } = await holding({ name: "http", role: "application" });
     const end = encodeAsApplication({ type: "end-lease", lease: id.lease });
     expect(await world.command(blog, end)).toBe("RAFT_FORBIDDEN");
@@ -413,7 +413,7 @@ describe("the lease of an application", () => {
     expect(await locks()).toEqual([]);
   });
 
-  test("store rule 95: is safe from an operator that acts for the application http", async () => {
+  test("is safe from an operator that acts for the application http", async () => {
     const { world, id } = await holding(shop);
     const end = encodeAsApplication({ type: "end-lease", lease: id.lease });
     expect(await world.command(ann, end)).toBe("RAFT_FORBIDDEN");
@@ -446,7 +446,7 @@ describe("an operator that sends the commands of a holder", () => {
     ["release", shop],
     ["leave", shop],
   ] as const)(
-    "store rule 95: the log names the operator if %s names the lease of %o",
+    "the log names the operator if %s names the lease of %o",
     async (type, holder) => {
       const { world, id } = await holding(holder);
       const example = examples.find((each) => each.type === type);

@@ -458,7 +458,7 @@ describe("the responses that clients have not read", () => {
   const REFUSED = "RAFT_OVERLOADED rejected";
   const large = new Uint8Array(MIB);
 
-  test("store rule 117: one connection gets half of the room for answers, and all of them share 64 MiB @slow", async () => {
+  test("one connection gets half of the room for answers, and all of them share 64 MiB @slow", async () => {
     const world = new World();
 
     const connections = [
@@ -479,7 +479,7 @@ describe("the responses that clients have not read", () => {
     expect(readAll(await ask(world, 1, large))).toEqual(["done"]);
   });
 
-  test("store rule 117: a member computes no answers for a connection that has no room, until its client reads", async () => {
+  test("a member computes no answers for a connection that has no room, until its client reads", async () => {
     const world = new World();
     world.connection.isSlow = true;
     world.receive(
@@ -495,7 +495,7 @@ describe("the responses that clients have not read", () => {
     expect(handler?.refusal?.()).toBeUndefined();
   });
 
-  test("store rule 117: a slow client gets 320 results of 1 MiB, and the next one has an unknown outcome @slow", async () => {
+  test("a slow client gets 320 results of 1 MiB, and the next one has an unknown outcome @slow", async () => {
     const world = new World();
     world.connection.isSlow = true;
     world.receive(...Array.from({ length: 321 }, (_, id) => propose(id)));
@@ -511,13 +511,13 @@ describe("the responses that clients have not read", () => {
     expect([numberOf(outcomes, "done"), outcomes.at(-1)]).toEqual([320, "RAFT_OVERLOADED unknown"]);
   });
 
-  test("store rule 117: texts count by their bytes as soon as they are encoded @slow", async () => {
+  test("texts count by their bytes as soon as they are encoded @slow", async () => {
     const world = new World();
     const connection = await ask(world, 32, "語".repeat(MIB) as never);
     expect(numberOf(readAll(connection), "done")).toBe(11);
   });
 
-  test("store rule 117: without room, any response closes the connections that have read nothing for 10 seconds @slow", async () => {
+  test("without room, any response closes the connections that have read nothing for 10 seconds @slow", async () => {
     const world = new World();
     const [slow, deaf] = [await ask(world, 32, large), await ask(world, 31, large)];
     await world.clock.advance(9_999);
@@ -548,7 +548,7 @@ describe("the queries that a member has not answered", () => {
     return world.reads.length - before;
   }
 
-  test("store rule 118: large queries share 8 MiB, and each client has a part of a reserve @slow", () => {
+  test("large queries share 8 MiB, and each client has a part of a reserve @slow", () => {
     const world = new World();
     const clients = [world.connect(), world.connect(), world.connect(), world.connection];
 
@@ -558,7 +558,7 @@ describe("the queries that a member has not answered", () => {
     expect(accepted(world, world.connection, 1024)).toBe(10);
   });
 
-  test("store rule 118: when the reserve is full, each client can still send small queries and one large one @slow", async () => {
+  test("when the reserve is full, each client can still send small queries and one large one @slow", async () => {
     const world = new World();
     for (let client = 0; client < 9; client += 1) accepted(world, world.connect());
     const before = world.reads.length;
@@ -571,7 +571,7 @@ describe("the queries that a member has not answered", () => {
     expect(await world.responses()).toMatchObject([{ id: 1, error: { code: "RAFT_OVERLOADED" } }]);
   });
 
-  test("store rule 118: queries that wait cannot fill the reserve @slow", () => {
+  test("queries that wait cannot fill the reserve @slow", () => {
     const world = new World();
     for (let client = 1; client <= 200; client += 1) {
       const connection = world.connect();
@@ -586,7 +586,7 @@ describe("the queries that a member has not answered", () => {
     expect(accepted(world, world.connection)).toBe(5);
   });
 
-  test("store rule 118: a change counts once for each member that it adds", async () => {
+  test("a change counts once for each member that it adds", async () => {
     const world = new World();
     world.host.changeMembers = (_, { signal }) =>
       signal.aborted ? Promise.reject(signal.reason as Error) : new Promise(() => undefined);
@@ -597,7 +597,7 @@ describe("the queries that a member has not answered", () => {
     expect(await world.responses()).toHaveLength(8);
   });
 
-  test("store rule 118: large queries that wait get half of the room, so their client can still ask", async () => {
+  test("large queries that wait get half of the room, so their client can still ask", async () => {
     const world = new World();
     for (let id = 0; id < 1025; id += 1) {
       send(world.connection, id, id + 1, { type: "read", query: LARGE });
@@ -611,7 +611,7 @@ describe("the queries that a member has not answered", () => {
     expect(await world.responses()).toMatchObject([{ id: 1024, type: "failed" }]);
   });
 
-  test("store rule 118: only about a thousand requests can wait for the members @slow", async () => {
+  test("only about a thousand requests can wait for the members @slow", async () => {
     const world = new World();
     world.host.ready = ({ signal }) =>
       signal.aborted ? Promise.reject(signal.reason as Error) : new Promise(() => undefined);
@@ -622,7 +622,7 @@ describe("the queries that a member has not answered", () => {
   });
 });
 
-test("store rule 118: large answers are spread over turns of the event loop", async () => {
+test("large answers are spread over turns of the event loop", async () => {
   const world = new World();
   let asked = 0;
   const reads: Reads<unknown, unknown> = new Reads(
@@ -660,7 +660,7 @@ describe("large commands", () => {
   const command = new Uint8Array(4 * MIB);
   const large = (id: number): ClientRequest => ({ type: "propose", id, command });
 
-  test("store rule 118: connections take turns, each in its order, and a small command of another one does not wait", async () => {
+  test("connections take turns, each in its order, and a small command of another one does not wait", async () => {
     const world = new World();
     world.receive(large(1), large(2), propose(3));
     world.connect().receive(requestFrame([large(11)]));
@@ -672,7 +672,7 @@ describe("large commands", () => {
     expect(idsIn(world)).toEqual([1, 21, 2, 3, 11]);
   });
 
-  test("store rule 118: a connection runs many commands in one turn if they are much smaller than those of the others @slow", async () => {
+  test("a connection runs many commands in one turn if they are much smaller than those of the others @slow", async () => {
     const world = new World();
     world.receive(large(1), large(2), large(3));
     const medium = [11, 12, 13].map((id) => ({ ...large(id), command: new Uint8Array(2048) }));
@@ -683,7 +683,7 @@ describe("large commands", () => {
     expect(idsIn(world)).toEqual([1, 2, 11, 12, 13, 3]);
   });
 
-  test("store rule 118: a waiting command is dropped if it is cancelled or its connection closes @slow", async () => {
+  test("a waiting command is dropped if it is cancelled or its connection closes @slow", async () => {
     const world = new World();
     const other = world.connect();
     world.receive(large(1), large(2), { type: "cancel", id: 3, query: [1, 2] });
@@ -701,7 +701,7 @@ describe("large commands", () => {
     ]);
   });
 
-  test("store rule 118: a small command does not keep a large frame in memory", () => {
+  test("a small command does not keep a large frame in memory", () => {
     const world = new World();
 
     world.receive(propose(1), large(2));
@@ -709,7 +709,7 @@ describe("large commands", () => {
     expect(world.submitted[0]?.command.buffer.byteLength).toBeLessThan(MIB);
   });
 
-  test("store rule 118: a command is refused if 32 MiB of its connection are waiting", async () => {
+  test("a command is refused if 32 MiB of its connection are waiting", async () => {
     const world = new World();
     for (let id = 1; id <= 10; id += 1) world.receive(large(id));
     expect(await world.responses()).toMatchObject([

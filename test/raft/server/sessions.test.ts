@@ -332,7 +332,7 @@ const sizeAfterClose = async (isSaved: boolean): Promise<number> => {
 };
 
 describe("sessions with very many results", () => {
-  test("store rule 121: a batch ends when its sessions have many results, and each copy still gets its result", async () => {
+  test("a batch ends when its sessions have many results, and each copy still gets its result", async () => {
     const log = new Log();
     const commands = await fillWindows(log, 300);
 
@@ -344,7 +344,7 @@ describe("sessions with very many results", () => {
     expect(await log.applyAll(commands)).toEqual(results);
   });
 
-  test("store rule 121: the large results of a saved session are deleted with it", async () => {
+  test("the large results of a saved session are deleted with it", async () => {
     expect(await sizeAfterClose(true)).toBe(await sizeAfterClose(false));
     expect(await sizeAfterClose(true)).toBeLessThan(1000);
   });

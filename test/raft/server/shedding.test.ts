@@ -67,7 +67,7 @@ function after<Value>(clock: ManualClock, delayMs: number, value: Value): Promis
   return new Promise((resolve) => clock.setTimer(delayMs, () => resolve(value)));
 }
 
-test("store rule 320: the log gets only the commands that a slow apply finishes in time", async () => {
+test("the log gets only the commands that a slow apply finishes in time", async () => {
   let applied = 0;
   const { clock, log, clientOf } = await start((time) => ({
     apply(commands) {
@@ -86,13 +86,13 @@ test("store rule 320: the log gets only the commands that a slow apply finishes 
   expect(log.filter((line) => line.includes("RAFT_OVERLOADED"))).toHaveLength(1);
 });
 
-test("store rule 320: three times too many queries that block the member keep the full rate", async () => {
+test("three times too many queries that block the member keep the full rate", async () => {
   const { clock, clientOf } = await start((time) => ({ query: () => time.leap(COST_MS) }));
 
   expect(await expectToBear(clock, (at) => clientOf(at).read())).toBeGreaterThan(MIN_SUCCESSES);
 });
 
-test("store rule 320: three times too many queries that take turns at the disk keep the full rate", async () => {
+test("three times too many queries that take turns at the disk keep the full rate", async () => {
   const { clock, clientOf } = await start((time) => {
     const scans = new Scans(time, 1);
     return { query: () => scans.run(() => after(time, COST_MS, 0)) };
@@ -114,7 +114,7 @@ test.each<[string, (time: ManualClock) => Partial<StateMachine>]>([
       return { query: () => scans.run(() => after(time, COST_MS, 0)) };
     },
   ],
-])("store rule 323: a flood of %s refuses no call of a quiet client", async (kind, partsOf) => {
+])("a flood of %s refuses no call of a quiet client", async (kind, partsOf) => {
   const { clock, clientOf } = await start(partsOf, CLIENTS);
 
   const refused = await refusalsOfQuiet(clock, (at) =>
@@ -134,7 +134,7 @@ const costBySize = (time: ManualClock): Partial<StateMachine> => ({
 });
 
 test.each([1, 1100, 4000])(
-  "store rule 323: a flood of large commands refuses none of a client that sends more, but only of %i bytes",
+  "a flood of large commands refuses none of a client that sends more, but only of %i bytes",
   async (bytes) => {
     const { clock, clientOf } = await start(costBySize, CLIENTS);
     const [large, small] = [new Uint8Array(LARGE_BYTES), new Uint8Array(bytes)];
@@ -155,7 +155,7 @@ test.each([
   [100, 1],
   [50, 4],
 ])(
-  "store rule 323: a flood of large commands refuses none of %i small ones per second, although %i clients send many more of those",
+  "a flood of large commands refuses none of %i small ones per second, although %i clients send many more of those",
   async (rate, count) => {
     const { clock, clientOf } = await start(costBySize, CLIENTS);
     const [large, small] = [new Uint8Array(LARGE_BYTES), Uint8Array.of(1)];
@@ -173,7 +173,7 @@ test.each([
   },
 );
 
-test("store rule 323: a flood of large commands refuses no small one, although one client's are much larger", async () => {
+test("a flood of large commands refuses no small one, although one client's are much larger", async () => {
   const { clock, clientOf } = await start(costBySize, CLIENTS);
   const [large, larger] = [new Uint8Array(LARGE_BYTES), new Uint8Array(4 * LARGE_BYTES)];
 
@@ -187,7 +187,7 @@ test("store rule 323: a flood of large commands refuses no small one, although o
   expect(refused).toBe(0);
 });
 
-test("store rule 323: a flood of small commands refuses no large one of a quiet client", async () => {
+test("a flood of small commands refuses no large one of a quiet client", async () => {
   const { clock, clientOf } = await start(
     (time) => ({ apply: (all) => after(time, COST_MS * all.length, [...all].fill(0 as never)) }),
     CLIENTS,
@@ -202,7 +202,7 @@ test("store rule 323: a flood of small commands refuses no large one of a quiet 
 });
 
 test.each([1, 4, 7])(
-  "store rule 323: a flood of large commands from %i clients and of slow, small ones from the others refuses none of a quiet client",
+  "a flood of large commands from %i clients and of slow, small ones from the others refuses none of a quiet client",
   async (count) => {
     const { clock, clientOf } = await start(
       (time) => ({ apply: (all) => after(time, COST_MS * all.length, [...all].fill(0 as never)) }),
@@ -220,7 +220,7 @@ test.each([1, 4, 7])(
   },
 );
 
-test("store rule 323: small commands that pass large ones cannot fill the log, although they are as slow", async () => {
+test("small commands that pass large ones cannot fill the log, although they are as slow", async () => {
   let most = 0;
   const { clock, clientOf } = await start(
     (time) => ({
@@ -242,7 +242,7 @@ test("store rule 323: small commands that pass large ones cannot fill the log, a
   expect(most * COST_MS).toBeLessThan(QUEUE_TIMEOUT_PART * TIMEOUT_MS);
 });
 
-test("store rule 321: the window of the log grows again if each command is slow because of the disk", () => {
+test("the window of the log grows again if each command is slow because of the disk", () => {
   const load = new CommandLoad(BOUNDS);
   load.queues.add({} as never);
 
@@ -255,7 +255,7 @@ test("store rule 321: the window of the log grows again if each command is slow 
   expect(load.isLogFull).toBe(false);
 });
 
-test("store rule 321: urgent commands do not keep the window of the log small if the disk is slow", async () => {
+test("urgent commands do not keep the window of the log small if the disk is slow", async () => {
   const [clock, load] = [new ManualClock(), new CommandLoad(BOUNDS)];
   let [lastId, refused] = [0, 0];
   const queue: CommandQueue = new CommandQueue(load, clock, BOUNDS, {
@@ -303,14 +303,14 @@ async function startedTogether(
   return started;
 }
 
-test("store rule 323: a client whose commands have different sizes gets further turns while there is room", async () => {
+test("a client whose commands have different sizes gets further turns while there is room", async () => {
   const sizes = [300, 300, 300, 900, 900];
 
   expect(await startedTogether([sizes], TIMEOUT_MS)).toEqual(sizes);
 });
 
 test.each([TIMEOUT_MS, Infinity])(
-  "store rule 323: small commands with a queue timeout of %d ms share a turn",
+  "small commands with a queue timeout of %d ms share a turn",
   async (queueTimeoutMs) => {
     const lists = [
       [1, 1, 1],
@@ -321,7 +321,7 @@ test.each([TIMEOUT_MS, Infinity])(
   },
 );
 
-test("store rule 321: one slow command does not shrink the window of an idle member", () => {
+test("one slow command does not shrink the window of an idle member", () => {
   const load = new CommandLoad(BOUNDS);
   load.logged = 1;
 

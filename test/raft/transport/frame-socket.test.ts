@@ -5,7 +5,7 @@ import { frameOf } from "../../../src/raft/transport/frame.ts";
 import { Pace } from "../../../src/raft/util/load-shedding.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
-test("store rule 118: a socket stops reading a large frame for the rest of a busy turn", async () => {
+test("a socket stops reading a large frame for the rest of a busy turn", async () => {
   const [clock, socket] = [new ManualClock(), new Socket()];
   const frames = new FrameSocket(socket);
   frames.limit(CLIENT_LIMITS);

@@ -1,4 +1,4 @@
-/** Tests store rule 342, for `Temporal`, which some builds of Node lack, and for `randomUUIDv7`. */
+/** `randomUUIDv7` and `Temporal.Now`, which some builds of Node lack, have the same time as `Date` in tests and simulations. */
 
 import * as crypto from "node:crypto";
 import { describe, expect, test } from "vitest";

@@ -54,7 +54,7 @@ async function violationOf(options: SimulateStoreOptions): Promise<SimulationErr
   throw new Error(`expected a violation, got ${JSON.stringify(found)}`);
 }
 
-test("store rule 170: commands, invariants and dead letters of a simulation have dates @slow", async () => {
+test("commands, invariants and dead letters of a simulation have dates @slow", async () => {
   const diary = defineModule("diary", {
     tables: { days: table<Date>() },
     commands: {

@@ -35,7 +35,7 @@ function valuesOf({ clock, client }: Setup, ...keys: readonly string[]): Promise
   return outcome(clock, Promise.all(keys.map(async (key) => (await client.get(key)).value)));
 }
 
-test("store rule 91: plain puts of all types share an entry, also through tables, with time limits and between reads", async () => {
+test("plain puts of all types share an entry, also through tables, with time limits and between reads", async () => {
   const setup = await connected();
   const { client, clock } = setup;
 
@@ -64,7 +64,7 @@ test.each<[what: string, write: (client: Client) => Promise<{ index: number }>, 
     ["a job", (client) => client.queue("q").enqueue(1), [3, 3, 4, 5]],
   ],
 )(
-  "store rule 91: %s ends a batch, and the writes stay in their order",
+  "%s ends a batch, and the writes stay in their order",
   async (_, write, indexes) => {
     const setup = await connected();
     const { client } = setup;
@@ -83,7 +83,7 @@ test("a batch has at most 256 calls", async () => {
   expect(new Set(await indexesOf(setup, calls))).toEqual(new Set([3, 4, 5]));
 });
 
-test("store rule 92: calls that end while no member accepts their batch are rejected and have no effect", async () => {
+test("calls that end while no member accepts their batch are rejected and have no effect", async () => {
   const setup = await connected();
   const { client, clock, cluster } = setup;
   const abort = new AbortController();
@@ -104,7 +104,7 @@ test("store rule 92: calls that end while no member accepts their batch are reje
   expect(await valuesOf(setup, "a", "b", "c")).toEqual([undefined, undefined, 1]);
 });
 
-test("store rule 92: a call that times out while its batch is in flight has an unknown outcome, and the others go on", async () => {
+test("a call that times out while its batch is in flight has an unknown outcome, and the others go on", async () => {
   const { client, clock, cluster } = await connected();
   cluster.script.push("hold");
 
@@ -116,7 +116,7 @@ test("store rule 92: a call that times out while its batch is in flight has an u
   expect(await outcome(clock, waiting)).toMatchObject({ status: "ok", index: 3 });
 });
 
-test("store rule 92: if a member refuses a batch as too large, its calls are sent one by one", async () => {
+test("if a member refuses a batch as too large, its calls are sent one by one", async () => {
   const setup = await connected();
   const { client, clock, cluster } = setup;
   cluster.script.push("too large", "too large");
@@ -131,7 +131,7 @@ test("store rule 92: if a member refuses a batch as too large, its calls are sen
   expect(await outcome(clock, others)).toMatchObject([{ index: 3 }, { index: 4 }]);
 });
 
-test("store rule 92: each job of a batch has its own status, and a full queue refuses only its own job @slow", async () => {
+test("each job of a batch has its own status, and a full queue refuses only its own job @slow", async () => {
   const { client, clock, cluster } = await connected();
   for (let first = 0; first < MAX_WAITING; first += 250) {
     const jobs = Array.from({ length: 250 }, (_, n) => {
@@ -159,7 +159,7 @@ test("store rule 92: each job of a batch has its own status, and a full queue re
   ]);
 });
 
-test("store rule 93: a batch that is sent again without a call has its first results, and no new call joins it", async () => {
+test("a batch that is sent again without a call has its first results, and no new call joins it", async () => {
   const setup = await connected();
   const { client, clock, cluster } = setup;
   const queue = client.queue("q");
@@ -180,7 +180,7 @@ test("store rule 93: a batch that is sent again without a call has its first res
   ]);
 });
 
-test("store rule 93: the session keeps the result of a batch until its last call has ended", async () => {
+test("the session keeps the result of a batch until its last call has ended", async () => {
   const { client, clock, cluster } = await connected();
   cluster.script.push("swallow");
   const late = client.put("a", 1, { timeoutMs: 100 });
@@ -243,7 +243,7 @@ test("a batch with an invalid part, or beyond the limits of a client, has no eff
   expect(machine.query({ type: "get", key: "k" })).toEqual({ type: "get", found: undefined });
 });
 
-test("store rule 91: puts with different lifetimes share a log entry", async () => {
+test("puts with different lifetimes share a log entry", async () => {
   const setup = await connected();
   const calls = [undefined, 1, 9000].map((ttlMs) => setup.client.put(`${ttlMs}`, 1, { ttlMs }));
 

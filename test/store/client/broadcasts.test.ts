@@ -24,7 +24,7 @@ async function setUp() {
   return { cluster, clock, leader, sender, publish, subscribe, events: await subscribe() };
 }
 
-test("store rule 187: a message needs no log entry, and the durable channel of its name is another one", async () => {
+test("a message needs no log entry, and the durable channel of its name is another one", async () => {
   const { clock, leader, sender, publish, events } = await setUp();
   const durable = await clock.settle(sender.channel("c").subscribe());
   const { lastIndex } = leader.status();
@@ -38,7 +38,7 @@ test("store rule 187: a message needs no log entry, and the durable channel of i
   expect(() => sender.channel("c", { durable: "no" as never })).toThrow("durable");
 });
 
-test("store rule 187: a new leader gives a waiting subscriber a gap, and accepts the next message of an idle publisher", async () => {
+test("a new leader gives a waiting subscriber a gap, and accepts the next message of an idle publisher", async () => {
   const { clock, leader, publish, events } = await setUp();
   const first = take(events, 1);
   await clock.advance(100);
@@ -50,7 +50,7 @@ test("store rule 187: a new leader gives a waiting subscriber a gap, and accepts
   expect(await clock.settle(take(events, 1))).toEqual(["a"]);
 });
 
-test("store rule 187: a subscription does not begin in the term of a leader that is cut off", async () => {
+test("a subscription does not begin in the term of a leader that is cut off", async () => {
   const { cluster, clock, leader, publish, subscribe } = await setUp();
   for (const { id } of cluster.followersOf(leader)) cluster.network.cut(leader.id, id);
 
@@ -62,7 +62,7 @@ test("store rule 187: a subscription does not begin in the term of a leader that
   expect(await clock.settle(take(events, 1))).toEqual(["a"]);
 });
 
-test("store rule 188: a leader without a majority delivers a message, but its outcome is unknown and it is not repeated", async () => {
+test("a leader without a majority delivers a message, but its outcome is unknown and it is not repeated", async () => {
   const { cluster, clock, leader, publish, events } = await setUp();
   for (const { id } of cluster.followersOf(leader)) cluster.network.cut(leader.id, id);
 
@@ -77,7 +77,7 @@ test("store rule 188: a leader without a majority delivers a message, but its ou
   expect(await clock.settle(take(events, 2))).toEqual(["gap", "b"]);
 });
 
-test("store rule 188: a message arrives once although its answer is lost", async () => {
+test("a message arrives once although its answer is lost", async () => {
   const { cluster, clock, leader, publish, events } = await setUp();
   cluster.network.cut(leader.id, "client 0");
 
@@ -90,7 +90,7 @@ test("store rule 188: a message arrives once although its answer is lost", async
   expect(await clock.settle(take(events, 1))).toEqual(["b"]);
 });
 
-test("store rule 189: a subscriber that is 8 MiB behind gets a gap, and that of a quiet channel gets none", async () => {
+test("a subscriber that is 8 MiB behind gets a gap, and that of a quiet channel gets none", async () => {
   const { clock, publish, subscribe, events } = await setUp();
   const quiet = await subscribe("quiet");
 

@@ -10,7 +10,7 @@ const MAX_LENGTH = 256 * 1024;
 
 const KINDS = [{ durable: true }, { durable: false }];
 
-test("store rule 180: all subscribers get the messages of all publishers in one order, also while the leader is killed @slow", async () => {
+test("all subscribers get the messages of all publishers in one order, also while the leader is killed @slow", async () => {
   await using db = await testCluster();
   const clients = [db, db.connect(), db.connect()];
   await db.channel("news").publish("too early");
@@ -34,7 +34,7 @@ test("store rule 180: all subscribers get the messages of all publishers in one 
 });
 
 test.each(KINDS)(
-  "store rule 180: a message is copied by the call, and arrives as the same plain data (%o)",
+  "a message is copied by the call, and arrives as the same plain data (%o)",
   async (kind) => {
     await using db = await testCluster();
     const channel = db.channel("odd", kind);
@@ -56,7 +56,7 @@ test.each(KINDS)(
 );
 
 test.each(KINDS)(
-  "store rule 180: a channel gets no messages of one with a similar name, and leaves no key behind (%o)",
+  "a channel gets no messages of one with a similar name, and leaves no key behind (%o)",
   async (kind) => {
     await using db = await testCluster();
     const names = ["a", "a/b", "a%2Fb", "/".repeat(256)];
@@ -77,7 +77,7 @@ test.each(KINDS)(
 );
 
 test.each(KINDS)(
-  "store rule 180: a subscription ends with its signal, also within one write, and with its client (%o)",
+  "a subscription ends with its signal, also within one write, and with its client (%o)",
   async (kind) => {
     await using db = await testCluster();
     const [stop, other] = [new AbortController(), db.connect()];
@@ -98,7 +98,7 @@ test.each(KINDS)(
 );
 
 test.each(KINDS)(
-  "store rule 181: the largest messages arrive, and a larger one or a flood is rejected without an effect (%o) @slow",
+  "the largest messages arrive, and a larger one or a flood is rejected without an effect (%o) @slow",
   async (kind) => {
     await using db = await testCluster();
     const channel = db.channel("large", kind);
@@ -121,7 +121,7 @@ test.each(KINDS)(
   },
 );
 
-test("store rule 181: a subscriber that falls behind gets a gap, and then the newer messages @slow", async () => {
+test("a subscriber that falls behind gets a gap, and then the newer messages @slow", async () => {
   const world = await World.start({}, () => ({ watchHistoryBytes: 2 ** 20 }));
   onTestFinished(async () => {
     await world.stop();

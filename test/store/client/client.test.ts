@@ -185,7 +185,7 @@ describe("finding the leader", () => {
     expect(cluster.dialled).toEqual(["n1", "n2", "n3"]);
   });
 
-  test("store rule 98: the client does not retry in a tight loop if all nodes name a leader that is down", async () => {
+  test("the client does not retry in a tight loop if all nodes name a leader that is down", async () => {
     const { clock, cluster, client } = setUp({ endpoints: ["n1:1", "n2:1"] });
     cluster.leader = "n2";
     await outcome(clock, client.put("k", "v"));
@@ -201,7 +201,7 @@ describe("finding the leader", () => {
     expect(cluster.dialled.length).toBeLessThan(60);
   });
 
-  test("store rule 98: the client needs no pause to pass a dead leader and a node that still names it", async () => {
+  test("the client needs no pause to pass a dead leader and a node that still names it", async () => {
     const { clock, cluster, client } = setUp();
     await outcome(clock, client.put("k", "v"));
     const diedAt = clock.now();
@@ -217,7 +217,7 @@ describe("finding the leader", () => {
     expect(clock.now()).toBe(diedAt);
   });
 
-  test("store rule 98: the client finds a new leader within 500 ms, however long the election has taken @slow", async () => {
+  test("the client finds a new leader within 500 ms, however long the election has taken @slow", async () => {
     for (const electionMs of [500, 600, 700, 800, 900, 1000]) {
       // This number results in the longest possible waits.
       const { clock, cluster, client } = setUp({ random: () => 0.999 });
@@ -237,7 +237,7 @@ describe("finding the leader", () => {
     }
   });
 
-  test("store rule 99: the client tries another node if connecting takes too long", async () => {
+  test("the client tries another node if connecting takes too long", async () => {
     const { clock, cluster, client } = setUp({ attemptTimeoutMs: 500 });
     cluster.deaf.add("n1");
     cluster.leader = "n2";
@@ -247,7 +247,7 @@ describe("finding the leader", () => {
     expect(cluster.dialled).toEqual(["n1", "n2"]);
   });
 
-  test("store rule 99: the client tries another node if the leader does not answer", async () => {
+  test("the client tries another node if the leader does not answer", async () => {
     const { clock, cluster, client } = setUp({ ...ASKS_NOBODY, attemptTimeoutMs: 500 });
     await outcome(clock, client.put("k", 0));
     cluster.script.push("swallow");
@@ -427,7 +427,7 @@ describe("nodes that refuse the client", () => {
 });
 
 describe("busy nodes", () => {
-  test("store rule 99: the client stays connected to a node that answers late but steadily", async () => {
+  test("the client stays connected to a node that answers late but steadily", async () => {
     const { clock, cluster, client } = setUp({ ...ASKS_NOBODY, attemptTimeoutMs: 500 });
     await outcome(clock, client.put("warm", "up"));
     cluster.script.push("hold", "hold", "hold", "hold");
@@ -442,7 +442,7 @@ describe("busy nodes", () => {
     expect(cluster.index).toBe(6);
   });
 
-  test("store rule 100: the client leaves a node that answers new requests, but neither the oldest one nor a ping", async () => {
+  test("the client leaves a node that answers new requests, but neither the oldest one nor a ping", async () => {
     const { clock, cluster, client } = setUp({ attemptTimeoutMs: 500, timeoutMs: 2000 });
     await outcome(clock, client.put("warm", "up"));
     cluster.script.push("swallow");

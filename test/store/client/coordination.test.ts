@@ -19,7 +19,7 @@ async function start(): Promise<World> {
   return world;
 }
 
-test("store rule 24: a client keeps its lock when the leader is killed, and the next one gets it afterwards (consul#1162)", async () => {
+test("a client keeps its lock when the leader is killed, and the next one gets it afterwards (consul#1162)", async () => {
   const world = await start();
   const { cluster } = world;
   const { clock } = cluster;
@@ -48,7 +48,7 @@ test("store rule 24: a client keeps its lock when the leader is killed, and the 
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 17: a resource that checks tokens refuses a client that was cut off and lost its lock (etcd#10811)", async () => {
+test("a resource that checks tokens refuses a client that was cut off and lost its lock (etcd#10811)", async () => {
   const world = await start();
   const { clock } = world.cluster;
   const [a, b] = [world.client("n1", { leaseTtlMs: 2_000 }), world.client("n2")];
@@ -62,7 +62,7 @@ test("store rule 17: a resource that checks tokens refuses a client that was cut
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 25: after 30 seconds without a majority, one client leads, and its function runs once (microsoft/etcd3#158)", async () => {
+test("after 30 seconds without a majority, one client leads, and its function runs once (microsoft/etcd3#158)", async () => {
   const world = await start();
   const { cluster } = world;
   const { clock } = cluster;
@@ -104,7 +104,7 @@ test("store rule 25: after 30 seconds without a majority, one client leads, and 
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 26: pick stops returning an instance at once if it closes its client, and after the TTL if it is killed (eureka-js-client#123)", async () => {
+test("pick stops returning an instance at once if it closes its client, and after the TTL if it is killed (eureka-js-client#123)", async () => {
   const world = await start();
   const { clock } = world.cluster;
   const [a, b, user] = [world.client("n1"), world.client("n2"), world.client("n3")];

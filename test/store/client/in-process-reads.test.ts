@@ -110,7 +110,7 @@ async function setUp(
   return { world, cluster, clock, leader, id, db, writer, sent, board, lastTime, observe, warmUp };
 }
 
-describe("store rule 150: a read with the default consistency goes to the own member", () => {
+describe("a read with the default consistency goes to the own member", () => {
   test("gets that come together take one round trip of the member, and keep no value", async () => {
     const { db, observe, warmUp, cluster, id } = await setUp({});
     const both = () => Promise.race([db.get("k"), db.get("k")]);
@@ -238,7 +238,7 @@ describe("store rule 150: a read with the default consistency goes to the own me
   });
 });
 
-describe("store rule 151: a lease read uses a kept value until an entry changes its key", () => {
+describe("a lease read uses a kept value until an entry changes its key", () => {
   test("a key that was read before needs no message, also after writes of other keys", async () => {
     const { db, writer, clock, observe, warmUp } = await setUp();
     await warmUp(() => Promise.all([db.get("k"), db.get("absent")]));
@@ -399,7 +399,7 @@ describe("store rule 151: a lease read uses a kept value until an entry changes 
   });
 });
 
-describe("store rule 152: a synchronous query with a lease runs in the caller's thread", () => {
+describe("a synchronous query with a lease runs in the caller's thread", () => {
   test("it needs no message once it has its keys, and shows each acknowledged command", async () => {
     const { db, writer, clock, observe, warmUp } = await setUp();
     await clock.settle(writer.use(shop).move("b", 3));
@@ -476,7 +476,7 @@ describe("store rule 152: a synchronous query with a lease runs in the caller's 
   });
 });
 
-test("store rule 155: a query runs in the caller's thread only while its version is active @slow", async () => {
+test("a query runs in the caller's thread only while its version is active @slow", async () => {
   const [old, next] = [oldBilling(1), newBilling(2)];
   let modules = [old];
   const { db, cluster, clock, id, observe, warmUp } = await setUp(undefined, () => ({ modules }));

@@ -1,4 +1,4 @@
-/** Tests store rule 340: a program without types can pass anything in the place of options. */
+/** A program without types can pass anything in the place of options. */
 
 import { expect, test } from "vitest";
 import { defineModule, table } from "../../../src/index.ts";

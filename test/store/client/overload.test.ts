@@ -9,7 +9,7 @@ const LARGE = new Uint8Array(900 * 1024);
 test.each([
   ["a large write", [LARGE]],
   ["a batch of writes", [LARGE.subarray(0, 9000), LARGE.subarray(0, 9000)]],
-])("store rule 118: %s never runs if its callers give up while it waits", async (_, values) => {
+])("%s never runs if its callers give up while it waits", async (_, values) => {
   let diskMs = 0;
   const world = await World.start({ diskMs: () => diskMs });
   const { clock } = world.cluster;

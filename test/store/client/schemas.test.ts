@@ -80,7 +80,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
     schedule: (db, data) => db.schedule("s", { everyMs: 1000, queue: orders, data }),
   };
 
-  test("store rule 174: each way in rejects bad data with its issues, and stores nothing", async () => {
+  test("each way in rejects bad data with its issues, and stores nothing", async () => {
     await using db = await testCluster({ modules: [shop] });
 
     for (const [way, send] of Object.entries({ ...toTable, ...toQueue }))
@@ -98,7 +98,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
     ]);
   });
 
-  test("store rule 175: a table stores the output, and a queue stores the input and passes the output to its handler", async () => {
+  test("a table stores the output, and a queue stores the input and passes the output to its handler", async () => {
     await using db = await testCluster({ modules: [shop] });
     const handled: unknown[] = [];
     void db.queue(orders).work(({ data }) => void handled.push(data));
@@ -118,7 +118,7 @@ describe.each<[string, StandardSchema<Input, Output>]>([
   });
 });
 
-test("store rule 176: a job that does not fit the schema of an old worker is parked, and a new worker runs it", async () => {
+test("a job that does not fit the schema of an old worker is parked, and a new worker runs it", async () => {
   await using db = await testCluster();
   const [before, after] = [defineQueue("q", z.number()), defineQueue("q", z.coerce.string())];
   const stop = new AbortController();
@@ -139,7 +139,7 @@ test("store rule 176: a job that does not fit the schema of an old worker is par
   expect([await db.queue(after).result(id), runs]).toEqual(["seven", 0]);
 });
 
-test("store rule 174: an asynchronous schema, an output of undefined and a value that is no schema are refused", async () => {
+test("an asynchronous schema, an output of undefined and a value that is no schema are refused", async () => {
   await using db = await testCluster();
   const [late, none] = [
     z.string().refine(async () => true),
@@ -153,7 +153,7 @@ test("store rule 174: an asynchronous schema, an output of undefined and a value
   expect(() => table({ parse: String } as never)).toThrow("must be a Standard Schema");
 });
 
-test("store rule 174: an error has at most 20 issues, and the schema sees the data as the worker will", async () => {
+test("an error has at most 20 issues, and the schema sees the data as the worker will", async () => {
   await using db = await testCluster();
   const many = db
     .table("t", z.array(z.string()))
@@ -169,7 +169,7 @@ test("store rule 174: an error has at most 20 issues, and the schema sees the da
   });
 });
 
-test("store rule 175: the types follow from the schema", () => {
+test("the types follow from the schema", () => {
   const shop = defineModule("shop", {
     tables: { a: table(ofZod), b: table(ofValibot), c: table(ofArk) },
   });

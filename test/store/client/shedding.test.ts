@@ -60,7 +60,7 @@ test.each([
   ["ten clients", 10, 256],
   ["a client whose calls wait in its own queue", 1, 3],
 ])(
-  "store rule 320: three times too many commands of %s keep the full rate, and refused ones have no effect",
+  "three times too many commands of %s keep the full rate, and refused ones have no effect",
   async (_, count, maxInFlight) => {
     const { clock, db, clientOf } = await start(count, { maxInFlight });
 
@@ -73,7 +73,7 @@ test.each([
   },
 );
 
-test("store rule 320: three times too many queries of a module keep the full rate", async () => {
+test("three times too many queries of a module keep the full rate", async () => {
   const { clock, clientOf } = await start(3);
 
   expect(await expectToBear(clock, (at) => clientOf(at).use(slow).look())).toBeGreaterThan(
@@ -82,7 +82,7 @@ test("store rule 320: three times too many queries of a module keep the full rat
 });
 
 test.each(["mark", "look"] as const)(
-  "store rule 323: a flood of the module's call %s refuses no call of a quiet client",
+  "a flood of the module's call %s refuses no call of a quiet client",
   async (name) => {
     const { clock, clientOf } = await start(CLIENTS);
 
@@ -96,7 +96,7 @@ test.each(["mark", "look"] as const)(
 );
 
 test.each(["hot", "cold"])(
-  "store rule 323: a quiet client's command on a %s key gets its turn while a flood conflicts with plain writes",
+  "a quiet client's command on a %s key gets its turn while a flood conflicts with plain writes",
   async (key) => {
     const { clock, clientOf } = await start(CLIENTS + 1, { timeoutMs: 60_000 });
     const over = new AbortController();
@@ -118,7 +118,7 @@ test.each(["hot", "cold"])(
   },
 );
 
-test("store rule 320: three times too many transactions on one key keep the full rate", async () => {
+test("three times too many transactions on one key keep the full rate", async () => {
   const { clock, db } = await start(1);
   diskMs = COST_MS;
 
@@ -129,7 +129,7 @@ test("store rule 320: three times too many transactions on one key keep the full
   expect((await clock.settle(db.get("n"))).value).toBe(succeeded);
 });
 
-test("store rule 321: a burst that takes half of timeoutMs is not refused, also next to calls with a short timeout", async () => {
+test("a burst that takes half of timeoutMs is not refused, also next to calls with a short timeout", async () => {
   const { clock, db } = await start(1, { maxInFlight: 15 });
   const length = TIMEOUT_MS / 2 / COST_MS;
 
@@ -140,7 +140,7 @@ test("store rule 321: a burst that takes half of timeoutMs is not refused, also 
   expect(await clock.settle(Promise.all(burst))).toHaveLength(length);
 });
 
-test("store rule 321: calls that have waited for a leader for most of their time are not refused", async () => {
+test("calls that have waited for a leader for most of their time are not refused", async () => {
   const { clock, db } = await start(1, { maxInFlight: 1, timeoutMs: 20_000 });
   const { ids, network } = world.cluster;
   for (const from of ids) for (const to of ids) network.cut(from, to);
@@ -152,7 +152,7 @@ test("store rule 321: calls that have waited for a leader for most of their time
   expect(await clock.settle(Promise.all(calls))).toHaveLength(40);
 });
 
-test("store rule 322: a full client keeps its lock, ends its job, and gets a status at once", async () => {
+test("a full client keeps its lock, ends its job, and gets a status at once", async () => {
   const { clock, db } = await start(1, { maxInFlight: 3, maxPending: 80, leaseTtlMs: 2000 });
   const lock = await clock.settle(db.lock("held").acquire());
   const queue = db.queue("jobs");
@@ -173,7 +173,7 @@ test("store rule 322: a full client keeps its lock, ends its job, and gets a sta
   expect([runs, lock.signal.aborted]).toEqual([1, false]);
 });
 
-test("store rule 320: transactions on one key are refused in time in a process that often blocks", async () => {
+test("transactions on one key are refused in time in a process that often blocks", async () => {
   const { clock, db } = await start(1);
   diskMs = COST_MS;
   vi.spyOn(loopOf(clock), "blockedMs", "get").mockImplementation(() => clock.now() / 2);
@@ -190,7 +190,7 @@ test("store rule 320: transactions on one key are refused in time in a process t
   );
 });
 
-test("store rule 321: a burst keeps its window if the disks are slow", async () => {
+test("a burst keeps its window if the disks are slow", async () => {
   const { clock, db } = await start(1, { maxInFlight: 256, timeoutMs: 10_000 });
   diskMs = 125;
   await clock.settle(db.increment("n"));
@@ -202,7 +202,7 @@ test("store rule 321: a burst keeps its window if the disks are slow", async () 
   expect(clock.now() - startedAt).toBeLessThan(5 * 4 * diskMs);
 });
 
-test("store rule 322: an HTTP server with a full client still says ready", async () => {
+test("an HTTP server with a full client still says ready", async () => {
   const { clock, db } = await start(1, { maxPending: 5 });
   const calls = Array.from({ length: 5 }, (_, at) => db.use(slow).mark(`k${at}`));
 
@@ -212,7 +212,7 @@ test("store rule 322: an HTTP server with a full client still says ready", async
   await clock.settle(Promise.all(calls));
 });
 
-test("store rule 322: a member is removed while the cluster is overloaded", async () => {
+test("a member is removed while the cluster is overloaded", async () => {
   const { clock, db } = await start(1);
   const { id: leader } = (await world.cluster.leader()).status();
   const remove = world.cluster.ids.filter((id) => id !== leader).slice(0, 1);

@@ -32,7 +32,7 @@ class Account {
 }
 
 // oxlint-disable-next-line vitest/expect-expect -- The compiler checks this test.
-test("store rule 172: a type compiles only if it comes back as it is", () => {
+test("a type compiles only if it comes back as it is", () => {
   plain<Mail[] | null>();
   plain<PlainValue>();
   plain<Json>();
@@ -82,7 +82,7 @@ test("store rule 172: a type compiles only if it comes back as it is", () => {
   plain(Promise.resolve(1));
 });
 
-test("store rule 172: each place that declares a type checks it, and a write without a type accepts a Buffer", () => {
+test("each place that declares a type checks it, and a write without a type accepts a Buffer", () => {
   const tables = { rows: tableOf<Mail>() };
   defineQueue<Tree, { at: Date } | undefined>("q");
   defineQueue<Tree, void>("q");
@@ -131,7 +131,7 @@ test("store rule 172: each place that declares a type checks it, and a write wit
   ]);
 });
 
-test("store rule 172: a handler returns the result that its queue declares, or chooses another end", () => {
+test("a handler returns the result that its queue declares, or chooses another end", () => {
   assertType<Calls>((client) => [
     client
       .queue<number, string>("q")

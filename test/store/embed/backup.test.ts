@@ -1,4 +1,4 @@
-/** Tests `db.backup` (embedding rule 31). */
+/** Tests `db.backup`. */
 // @module-tag slow
 
 import { randomBytes } from "node:crypto";

@@ -66,7 +66,7 @@ function fatalErrors(): readonly unknown[] {
   return fatal;
 }
 
-test("store rule 400: each instance runs its own queries, which see one state with all acknowledged writes", async () => {
+test("each instance runs its own queries, which see one state with all acknowledged writes", async () => {
   const { optionsOf } = await threeMembers();
   const all = await Promise.all([1, 2, 3].map((n) => open({ ...optionsOf(n), ...OFTEN })));
   await all[0]?.use(mine).add(150);
@@ -82,7 +82,7 @@ test("store rule 400: each instance runs its own queries, which see one state wi
     expect(await inCaller(db.use(mine).sums)).toEqual({ place: "caller", all: 150, lent: 30 });
 });
 
-test("store rule 400: a query has the same answers and errors as on a member", async () => {
+test("a query has the same answers and errors as on a member", async () => {
   const { optionsOf, addressOf } = await threeMembers();
   const [db] = await Promise.all([open(optionsOf(1)), open(optionsOf(2)), open(optionsOf(3))]);
   const remote = connect(addressOf(1));
@@ -99,7 +99,7 @@ test("store rule 400: a query has the same answers and errors as on a member", a
     expect(await shown(db, kind)).toBe(await shown(remote, kind));
 });
 
-test("store rule 400: the member counts the queries of the caller, and logs and counts an invalid row", async () => {
+test("the member counts the queries of the caller, and logs and counts an invalid row", async () => {
   const logger = new Lines();
   const db = await open({ logger });
   await db.put("library/books/bad", { shelf: "a" });
@@ -114,7 +114,7 @@ test("store rule 400: the member counts the queries of the caller, and logs and 
   await expect.poll(() => ask(db, "/metrics")).toMatch(counted);
 });
 
-test("store rule 400: a query sees no row whose lifetime is over", async () => {
+test("a query sees no row whose lifetime is over", async () => {
   const db = await open();
   await db.use(mine).add(1);
 
@@ -128,7 +128,7 @@ test("store rule 400: a query sees no row whose lifetime is over", async () => {
   }
 });
 
-test("store rule 400: an endless scan lets timers run, and ends with its signal and its time limit", async () => {
+test("an endless scan lets timers run, and ends with its signal and its time limit", async () => {
   const db = await open();
   await db.use(mine).add(1);
   await inCaller(db.use(mine).total);
@@ -142,14 +142,14 @@ test("store rule 400: an endless scan lets timers run, and ends with its signal 
   ]);
 });
 
-test("store rule 400: a member runs a query that has exceeded its time in the caller", async () => {
+test("a member runs a query that has exceeded its time in the caller", async () => {
   const db = await open({ commandTimeoutMs: 200 });
   await inCaller(db.use(mine).total);
 
   expect(await db.use(mine).stalled()).toEqual({ place: "member", isThere: false });
 });
 
-test("store rule 400: a query cannot catch the error of a time limit in the caller, and give another answer", async () => {
+test("a query cannot catch the error of a time limit in the caller, and give another answer", async () => {
   const db = await open({ commandTimeoutMs: 200 });
   await db.use(mine).add(1);
   await inCaller(db.use(mine).total);
@@ -157,7 +157,7 @@ test("store rule 400: a query cannot catch the error of a time limit in the call
   expect(await db.use(mine).forgiving()).toEqual({ place: "member", isThere: true });
 });
 
-test("store rule 400: an error of a table does not end the service if the query has not awaited it", async () => {
+test("an error of a table does not end the service if the query has not awaited it", async () => {
   const db = await open({ commandTimeoutMs: 200 });
   await inCaller(db.use(mine).total);
   const fatal = fatalErrors();
@@ -170,7 +170,7 @@ test("store rule 400: an error of a table does not end the service if the query 
   expect(fatal).toEqual([]);
 });
 
-test("store rule 400: a query whose result the caller drops reads a limited amount, and logs no bug there", async () => {
+test("a query whose result the caller drops reads a limited amount, and logs no bug there", async () => {
   const logger = new Lines();
   const db = await open({ logger, commandTimeoutMs: LONG_TIMEOUT_MS });
   await db.put("library/books/bad", { shelf: "a" });
@@ -189,7 +189,7 @@ test.each<[string, EmbedOptions, string]>([
   ["in the caller, with a read lease", IN_THREAD, "lease"],
   ["in the caller of a member without a thread", {}, "linearizable"],
   ["on a member without a thread", {}, "local"],
-])("store rule 403: a query sees no caller's context %s", async (_, options, consistency) => {
+])("a query sees no caller's context %s", async (_, options, consistency) => {
   const db = await tenant.run("first", () => open(options));
   const queries = db.use(mine, { consistency: consistency as "local" });
   await queries.add(1);
@@ -216,7 +216,7 @@ test.each(
     ["strict", cause] as const,
   ]),
 )(
-  "store rule 404: each read of the query %s settles if %s drops it, and the service goes on",
+  "each read of the query %s settles if %s drops it, and the service goes on",
   async (name, cause) => {
     const db = await open(OFTEN);
     await db.use(mine).add(150);
@@ -265,7 +265,7 @@ test.each([
   [60, 1],
   [10, 6],
 ])(
-  "store rule 405: if a read takes %d ms, the caller waits for at most %d, until the disk is fast again",
+  "if a read takes %d ms, the caller waits for at most %d, until the disk is fast again",
   async (ms, most) => {
     const options = { ...OFTEN, data: await temporaryFolder(), commandTimeoutMs: LONG_TIMEOUT_MS };
     const first = await open(options);
@@ -288,7 +288,7 @@ test.each([
   },
 );
 
-test("store rule 405: queries return to a caller that has dropped its changes while the disk was slow", async () => {
+test("queries return to a caller that has dropped its changes while the disk was slow", async () => {
   const db = await open({ commandTimeoutMs: LONG_TIMEOUT_MS });
   const [queries, disk] = [db.use(mine), { ms: 0 }];
   slowDown(LevelHost, disk);
@@ -309,7 +309,7 @@ test("store rule 405: queries return to a caller that has dropped its changes wh
   await expect.poll(() => queries.total(), often).toEqual({ place: "caller", total: 1 });
 });
 
-test("store rule 405: a read counts as slow if the time limit of its query interrupts it", () => {
+test("a read counts as slow if the time limit of its query interrupts it", () => {
   const timer = new ReadTimer(systemClock);
 
   expect(() => runWithTimeLimit(() => timer.time(() => block(LONG_TIMEOUT_MS)), 100)).toThrow(
@@ -319,7 +319,7 @@ test("store rule 405: a read counts as slow if the time limit of its query inter
   expect(timer.slowReads).toBe(1);
 });
 
-test("store rule 405: queries stay away longer if the disk is slow again soon", async () => {
+test("queries stay away longer if the disk is slow again soon", async () => {
   const db = await open({ commandTimeoutMs: LONG_TIMEOUT_MS });
   const [queries, disk] = [db.use(mine), { ms: 0 }];
   slowDown(LevelHost, disk);
@@ -337,7 +337,7 @@ test("store rule 405: queries stay away longer if the disk is slow again soon", 
   expect(await timeAway("colder")).toBeGreaterThan(4000);
 });
 
-test("store rule 405: with queriesInCaller: false, the member runs all queries", async () => {
+test("with queriesInCaller: false, the member runs all queries", async () => {
   const db = await open({ ...IN_THREAD, queriesInCaller: false });
   await db.use(mine).add(1);
 
@@ -346,7 +346,7 @@ test("store rule 405: with queriesInCaller: false, the member runs all queries",
       expect(await db.use(mine, { consistency }).one("0")).toMatchObject({ place: "member" });
 });
 
-test("store rule 401: the member learns of damage that a query has found", async () => {
+test("the member learns of damage that a query has found", async () => {
   const [data, logger] = [await temporaryFolder(), new Lines()];
   const snapshot = { everyEntries: 10, keepEntries: 1000 };
   const first = await open({ data, snapshot });
@@ -374,7 +374,7 @@ test("store rule 401: the member learns of damage that a query has found", async
   expect(await db.get("other")).toMatchObject({ value: 29 });
 });
 
-test("store rule 401: queries go on while the member's thread crashes, and end when it closes", async () => {
+test("queries go on while the member's thread crashes, and end when it closes", async () => {
   let next = nextThread();
   const db = await open({ ...IN_THREAD, ...OFTEN });
   await db.use(mine).add(150);
@@ -393,7 +393,7 @@ test("store rule 401: queries go on while the member's thread crashes, and end w
   expect(await stop()).toEqual([150, "RAFT_STOPPED"]);
 });
 
-test("store rule 401: a member replaces its files while its service sends queries", async () => {
+test("a member replaces its files while its service sends queries", async () => {
   const { optionsOf } = await threeMembers();
   const optionsFor = (n: number) => ({ ...optionsOf(n), ...OFTEN });
   const [db, , behind] = await Promise.all([1, 2, 3].map((n) => open(optionsFor(n))));
@@ -410,7 +410,7 @@ test("store rule 401: a member replaces its files while its service sends querie
   expect(await stop()).toEqual([150]);
 });
 
-test("store rule 402: a second process of a folder sends its queries to that folder's member, also after a write", async () => {
+test("a second process of a folder sends its queries to that folder's member, also after a write", async () => {
   const { optionsOf } = await threeMembers();
   const optionsFor = (n: number) => ({ ...optionsOf(n), modules: [libraryIn(`n${n}`)] });
   const [first] = await Promise.all([
@@ -426,7 +426,7 @@ test("store rule 402: a second process of a folder sends its queries to that fol
   await expect.poll(() => second.use(mine).total()).toEqual({ place: "n2", total: 1 });
 });
 
-test("store rule 402: a long query of a second process keeps all of its time", async () => {
+test("a long query of a second process keeps all of its time", async () => {
   const data = await temporaryFolder();
   await open({ data });
   const second = await open({ data });

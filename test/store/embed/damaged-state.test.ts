@@ -1,4 +1,4 @@
-/** `embed` and `quorate node` survive a damaged state, and give advice for all that they cannot heal (embedding rule 32). */
+/** `embed` and `quorate node` survive a damaged state, and give advice for all that they cannot heal. */
 // @module-tag slow
 
 import { once } from "node:events";

@@ -1,4 +1,4 @@
-/** A member whose files are deleted or replaced while it runs (embedding rule 20). */
+/** A member whose files are deleted or replaced while it runs. */
 // @module-tag slow
 
 import { once } from "node:events";

@@ -40,7 +40,7 @@ async function instances() {
 
 const idsIn = async (db: Embedded) => (await db.waitForLeader()).members.map(({ id }) => id);
 
-describe("discover (embedding rule 30)", () => {
+describe("discover", () => {
   test("an instance is alive but not ready before bootstrap, and its calls name the command", async () => {
     const { optionsOf, bootstrap, startAll } = await instances();
     const logger = new Lines();

@@ -13,7 +13,7 @@ import { certificate } from "../../raft/transport/fixtures.ts";
 import { ask, Lines, start, threeMembers } from "./members.ts";
 import { makeLeader } from "../../support/leadership.ts";
 
-describe("the member of a folder (embedding rule 12)", () => {
+describe("the member of a folder", () => {
   test("its status, readiness and metrics are available with and without the member @slow", async () => {
     const [data, logger] = [await temporaryFolder(), new Lines()];
     const first = await start({ data, thread: true, logger });
@@ -65,7 +65,7 @@ describe("the member of a folder (embedding rule 12)", () => {
   });
 });
 
-describe("one member per folder (embedding rule 14)", () => {
+describe("one member per folder", () => {
   test("a cluster of one says so, and another process takes over with its calls and locks @slow", async () => {
     const [data, logger] = [await temporaryFolder(), new Lines()];
     const first = await start({ data, logger });
@@ -100,7 +100,7 @@ describe("one member per folder (embedding rule 14)", () => {
     });
   });
 
-  test("a folder that was bootstrapped alone accepts peers only after it has grown (embedding rule 15) @slow", async () => {
+  test("a folder that was bootstrapped alone accepts peers only after it has grown @slow", async () => {
     const { optionsOf, addressOf } = await threeMembers();
     const { data } = optionsOf(1);
     const alone = await start({ data });
@@ -124,7 +124,7 @@ describe("one member per folder (embedding rule 14)", () => {
   });
 });
 
-describe("options (embedding rule 15)", () => {
+describe("options", () => {
   const FAR = "a=a.invalid:7000,b=b.invalid:7000";
 
   test("id, data and peers come from the environment, unless they are options", () => {
@@ -202,7 +202,7 @@ describe("options (embedding rule 15)", () => {
   });
 });
 
-test("before the bootstrap, calls say which peers are missing, and workers wait (embedding rule 16) @slow", async () => {
+test("before the bootstrap, calls say which peers are missing, and workers wait @slow", async () => {
   const { optionsOf, addressOf } = await threeMembers();
   const [db] = await Promise.all([start(optionsOf(1)), start(optionsOf(2))]);
   const worked = new Promise((resolve, reject) => {
@@ -226,7 +226,7 @@ test("before the bootstrap, calls say which peers are missing, and workers wait 
   expect(await worked).toBe("hello");
 });
 
-test("close stops workers, releases locks and hands over the leadership (embedding rule 17) @slow", async () => {
+test("close stops workers, releases locks and hands over the leadership @slow", async () => {
   const { optionsOf } = await threeMembers();
   const [first, second] = await Promise.all([
     start(optionsOf(1)),

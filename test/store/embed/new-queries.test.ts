@@ -59,7 +59,7 @@ async function duringDeployment(version?: number) {
   return { before, db, shop, fresh };
 }
 
-test("embedding rule 7: a query that the leader lacks runs on the caller's member, and sees all writes", async () => {
+test("a query that the leader lacks runs on the caller's member, and sees all writes", async () => {
   const { before, db, shop } = await duringDeployment();
 
   for (const consistency of ["linearizable", "lease", "local"] as const)
@@ -76,7 +76,7 @@ test("embedding rule 7: a query that the leader lacks runs on the caller's membe
   expect(await db.use(shop).count()).toBe(5);
 });
 
-test("embedding rule 7: a query on the caller's member ends with its time limit, its signal and its client", async () => {
+test("a query on the caller's member ends with its time limit, its signal and its client", async () => {
   const { db, shop } = await duringDeployment();
   const stop = new AbortController();
   const codeOf = (options: object) =>
@@ -93,7 +93,7 @@ test("embedding rule 7: a query on the caller's member ends with its time limit,
   expect(await closed).toBe("RAFT_STOPPED");
 });
 
-test("embedding rule 7: a query still runs after the caller's member has moved to another process", async () => {
+test("a query still runs after the caller's member has moved to another process", async () => {
   const { db: first, shop, fresh } = await duringDeployment();
   const db = await start(fresh);
   await db.use(old).set(1);
@@ -105,7 +105,7 @@ test("embedding rule 7: a query still runs after the caller's member has moved t
   expect(await db.use(shop).count()).toBe(1);
 });
 
-test("embedding rule 7: a new query also works with a new version, and activates no release", async () => {
+test("a new query also works with a new version, and activates no release", async () => {
   const { db, shop } = await duringDeployment(2);
 
   expect(await db.use(shop).count()).toBe(0);
@@ -114,7 +114,7 @@ test("embedding rule 7: a new query also works with a new version, and activates
   });
 });
 
-test("embedding rule 7: a command that the leader lacks takes effect once, next to old commands on its key", async () => {
+test("a command that the leader lacks takes effect once, next to old commands on its key", async () => {
   const { before, db, shop } = await duringDeployment();
 
   const added = Array.from({ length: 20 }, () => before.use(old).add());
@@ -127,7 +127,7 @@ test("embedding rule 7: a command that the leader lacks takes effect once, next 
   await Promise.all([db.waitForRelease(), before.waitForRelease()]);
 });
 
-test("embedding rule 7: jobs and steps end with a command that the leader lacks", async () => {
+test("jobs and steps end with a command that the leader lacks", async () => {
   const { db, shop } = await duringDeployment();
   void db.queue("jobs").work((_, tx) => tx.use(shop).order());
   void db.queue("flows").work(workflow((_, flow) => flow.step("x", (s) => s.tx.use(shop).order())));

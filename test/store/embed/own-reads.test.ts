@@ -18,7 +18,7 @@ async function untilFromMemory(db: Embedded, key: string): Promise<void> {
   }
 }
 
-test("store rule 151: each service reads from memory, and sees each write of the others", async () => {
+test("each service reads from memory, and sees each write of the others", async () => {
   const { optionsOf } = await threeMembers();
   const all = await Promise.all(
     [1, 2, 3].map((n) => start({ ...optionsOf(n), consistency: "lease", thread: n === 1 })),
@@ -32,7 +32,7 @@ test("store rule 151: each service reads from memory, and sees each write of the
   }
 });
 
-test("store rule 151: a loop of reads from memory lets timers run", async () => {
+test("a loop of reads from memory lets timers run", async () => {
   const db = await start({ data: await temporaryFolder(), consistency: "lease", thread: true });
   await untilFromMemory(db, "k");
   let turns = 0;
@@ -45,7 +45,7 @@ test("store rule 151: a loop of reads from memory lets timers run", async () => 
   expect(turns).toBeGreaterThanOrEqual(20);
 });
 
-test("store rule 151: no value outlives a crash of the member's thread", async () => {
+test("no value outlives a crash of the member's thread", async () => {
   const [data, starting] = [await temporaryFolder(), nextThread()];
   const db = await start({ data, consistency: "lease", thread: true });
   const thread = await starting;

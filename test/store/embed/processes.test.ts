@@ -8,7 +8,7 @@ import { connect, defineModule } from "../../../src/index.ts";
 import { freePorts, Program } from "../../tools/cli/support.ts";
 import { application, run, serviceFor, SHOP } from "./application.ts";
 
-test("a process ends by itself after close, and loads native code only for a member (embedding rule 17)", async () => {
+test("a process ends by itself after close, and loads native code only for a member", async () => {
   const program = `
     import { embed } from "quorate";
     console.log(process.report.getReport().sharedObjects.filter((name) => /koffi|level/.test(name)));
@@ -23,7 +23,7 @@ test("a process ends by itself after close, and loads native code only for a mem
   expect(await run({}, "--input-type=module", "--eval", program)).toBe("[]\nclosed");
 });
 
-test("no call fails if the worker of node:cluster that runs the member is killed (embedding rule 14)", async () => {
+test("no call fails if the worker of node:cluster that runs the member is killed", async () => {
   const program = `
     import cluster from "node:cluster";
     import { once } from "node:events";
@@ -54,7 +54,7 @@ test("no call fails if the worker of node:cluster that runs the member is killed
   expect(await run({ "main.js": program }, "main.js")).toBe("true");
 });
 
-describe("the file of the modules (embedding rule 11)", () => {
+describe("the file of the modules", () => {
   const tsx = createRequire(import.meta.url).resolve("tsx/cli");
   const UNTYPED = SHOP.replaceAll(/<number>|: number/g, "");
 
@@ -121,7 +121,7 @@ describe("the file of the modules (embedding rule 11)", () => {
     expect(await run(files, "main.js")).toMatch(/^.*321 ms.*\n.*promise.*\n1$/);
   });
 
-  test("quorate node --modules loads such a file (embedding rule 7)", async () => {
+  test("quorate node --modules loads a file of modules", async () => {
     const folder = await application({ "shop.js": UNTYPED });
     const [file, address] = [join(folder, "shop.js"), `127.0.0.1:${await freePorts()}`];
     const cluster = ["--id", "n1", "--peers", `n1=${address}`, "--data", join(folder, "data")];

@@ -17,7 +17,7 @@ import { modulesIn } from "../../package/bundles.ts";
 import { run } from "./application.ts";
 import { Lines, nextThread, start, threeMembers } from "./members.ts";
 
-test("messages that a watcher or an agent sends from the member's thread do not reach embed (embedding rule 21)", async () => {
+test("messages that a watcher or an agent sends from the member's thread do not reach embed", async () => {
   const files = {
     "noisy.js": `
       import { parentPort } from "node:worker_threads";
@@ -37,7 +37,7 @@ test("messages that a watcher or an agent sends from the member's thread do not 
   expect(await run(files, "main.js")).toBe("1");
 });
 
-test("messages that an agent sends to the member's thread do not reach the member (embedding rule 21)", async () => {
+test("messages that an agent sends to the member's thread do not reach the member", async () => {
   const next = nextThread();
   const db = await start({ data: await temporaryFolder(), thread: true });
   await db.ready();
@@ -49,7 +49,7 @@ test("messages that an agent sends to the member's thread do not reach the membe
   expect(await db.member.status()).toMatchObject({ currentTerm });
 });
 
-describe("the data folder (embedding rule 24)", () => {
+describe("the data folder", () => {
   test("it has no file that a watcher takes for source, and Git ignores it", async () => {
     const project = await temporaryFolder();
     const data = join(project, "quorate-data");
@@ -83,7 +83,7 @@ async function bootstrappedAlone(use: (db: Embedded) => Promise<unknown>) {
   return optionsOf;
 }
 
-describe("a cluster of one that gets peers (embedding rule 25)", () => {
+describe("a cluster of one that gets peers", () => {
   test("an unused one is moved aside with a warning, also if several processes start", async () => {
     const optionsOf = await bootstrappedAlone(async (db) => {
       void db.queue("mail").work(() => undefined);
@@ -184,7 +184,7 @@ describe("a cluster of one that gets peers (embedding rule 25)", () => {
   });
 });
 
-describe("preloads (embedding rule 26)", () => {
+describe("preloads", () => {
   const files = {
     "chdir.cjs": 'process.chdir(".");',
     "loader.cjs": 'require.extensions[".shop"] = require.extensions[".js"];',
@@ -222,7 +222,7 @@ describe("preloads (embedding rule 26)", () => {
   });
 });
 
-test("the commands find a running member through its folder, but not a killed one (embedding rule 27)", async () => {
+test("the commands find a running member through its folder, but not a killed one", async () => {
   const data = await temporaryFolder();
   const db = await start({ data });
   await db.put("key", "found");
@@ -240,7 +240,7 @@ test.each([
   ["JavaScript", "js", []],
   ["TypeScript under tsx", "ts", [createRequire(import.meta.url).resolve("tsx/cli")]],
 ])(
-  "a CommonJS program in %s names its modules by a path (embedding rule 11)",
+  "a CommonJS program in %s names its modules by a path",
   async (_, extension, loader) => {
     const files = {
       "package.json": "{}",
@@ -257,7 +257,7 @@ test.each([
   },
 );
 
-describe("bundlers (embedding rule 28)", () => {
+describe("bundlers", () => {
   test("a bundler that evaluates the constants of Turbopack finds no path to native code, and has no warning", async () => {
     const { metafile, warnings } = await build({
       stdin: { contents: 'export * from "quorate";', resolveDir: ROOT },

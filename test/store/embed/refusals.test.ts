@@ -8,7 +8,7 @@ import { LONG_TIMEOUT_MS } from "../../tools/cli/support.ts";
 import { start, threeMembers } from "./members.ts";
 import { refusing } from "./refusing.ts";
 
-test("store rule 173: a refusal has no effect, and reaches embedded, remote and HTTP callers", async () => {
+test("a refusal has no effect, and reaches embedded, remote and HTTP callers", async () => {
   const { optionsOf, addressOf } = await threeMembers();
   const db = await start({
     ...optionsOf(1),

@@ -19,7 +19,7 @@ const FILES = {
     export const shop = defineModule("shop", { commands: { version: () => version } });`,
 };
 
-describe("a reload (embedding rule 22)", () => {
+describe("a reload", () => {
   test("a thread runs the new imports of the modules, also after a broken one and if only their file runs again", async () => {
     const program = `
       import { writeFileSync } from "node:fs";
@@ -83,7 +83,7 @@ describe("a reload (embedding rule 22)", () => {
     for (let call = 0; call < 20; call += 1) expect(await shop.owner()).toBe("v2 bob");
   });
 
-  test("store rule 362: a reload refuses a new migration, and accepts it after a restart", async () => {
+  test("a reload refuses a new migration, and accepts it after a restart", async () => {
     const options = { data: await temporaryFolder(), reload: true };
     const prices = table<number>().migrate("cents", (euros: number) => 100 * euros);
     const migrating = { ...options, modules: [defineModule("shop", { tables: { prices } })] };
@@ -161,7 +161,7 @@ describe("a reload (embedding rule 22)", () => {
   });
 });
 
-describe("ignored modules (embedding rule 23)", () => {
+describe("ignored modules", () => {
   test("a second call in a process warns, and names the option reload", async () => {
     const [data, logger] = [await temporaryFolder(), new Lines()];
     await start({ data, modules: [first] });

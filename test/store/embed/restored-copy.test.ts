@@ -24,7 +24,7 @@ async function production() {
   return { data, bootstrap };
 }
 
-test("store rules 330 and 331: a paused copy starts no job and no schedule until one command, which leaves a paused queue paused", async () => {
+test("a paused copy starts no job and no schedule until one command, which leaves a paused queue paused", async () => {
   const { data, bootstrap } = await production();
   expect((await bootstrap()).stderr).toMatch(/jobs and 1 schedule: add "--jobs run"/);
   expect(existsSync(data)).toBe(false);
@@ -47,7 +47,7 @@ test("store rules 330 and 331: a paused copy starts no job and no schedule until
   expect(await db.queue("held").status()).toMatchObject({ isPaused: true, waiting: 1 });
 });
 
-test("store rule 332: embed without options refuses a folder that was restored for a fixed member", async () => {
+test("embed without options refuses a folder that was restored for a fixed member", async () => {
   const { data, bootstrap } = await production();
 
   await bootstrap("--jobs", "run", "--id", "n1", "--address", "127.0.0.1:7000");

@@ -32,7 +32,7 @@ async function service(...more: Module[]) {
   return { first, launch, deploy, logger, all, optionsOf };
 }
 
-test("store rules 380, 381: a duplicate next to the canary holds the next instance, which takes no part in the service", async () => {
+test("a duplicate next to the canary holds the next instance, which takes no part in the service", async () => {
   const { first, launch, deploy, logger } = await service();
   const users = first.table(old, "users");
   await users.put("ann", { email: "a" });
@@ -83,7 +83,7 @@ test("store rules 380, 381: a duplicate next to the canary holds the next instan
   );
 });
 
-test("store rule 379: each job sends one mail, before and after the migration of a canary begins", async () => {
+test("each job sends one mail, before and after the migration of a canary begins", async () => {
   const { first, deploy } = await service();
   const canary = await deploy(3, guarded);
   const mails: string[] = [];
@@ -107,7 +107,7 @@ test("store rule 379: each job sends one mail, before and after the migration of
   expect(mails).toEqual(["old", "old", "old", "new", "new", "new"]);
 });
 
-test("store rule 360: while a unique field is renamed, a command that keeps it does not wait for the pass", async () => {
+test("while a unique field is renamed, a command that keeps it does not wait for the pass", async () => {
   const { first, deploy } = await service();
   const keys = Array.from({ length: 15_000 }, (_, at) => `u${at}`);
   while (keys.length > 0)
@@ -139,7 +139,7 @@ test("store rule 360: while a unique field is renamed, a command that keeps it d
   expect((await db.get("shop/users/u9999")).value).toEqual({ mail: "u9999", visits: 1 });
 });
 
-test("store rule 385: all modules work if the instances with a subset of them are deployed first", async () => {
+test("all modules work if the instances with a subset of them are deployed first", async () => {
   const billing = defineModule("billing", { commands: { pay: () => "paid" } });
   const { first, deploy } = await service(billing);
   await first.use(billing).pay();
@@ -154,7 +154,7 @@ test("store rule 385: all modules work if the instances with a subset of them ar
   expect(await web.use(billing).pay()).toBe("paid");
 });
 
-test("store rule 380: start-up code outlasts a check that is longer than the default time limit, and its signals keep their order", async () => {
+test("start-up code outlasts a check that is longer than the default time limit, and its signals keep their order", async () => {
   const { first, all, optionsOf } = await service();
   await first.put("shop/users/ann", { email: "a" });
   const queue = first.queue("q");

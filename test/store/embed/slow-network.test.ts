@@ -24,7 +24,7 @@ test.each([
   },
 );
 
-test("store rule 140: the client of embed learns of a new leader from its own member @slow", async () => {
+test("the client of embed learns of a new leader from its own member @slow", async () => {
   const connect = vi.spyOn(Client, "connect");
   onTestFinished(() => connect.mockRestore());
   const db = await embed({ data: await temporaryFolder(), thread: false, logger });

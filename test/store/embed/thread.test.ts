@@ -15,7 +15,7 @@ function block(durationMs: number): void {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, durationMs);
 }
 
-test("a service that blocks its event loop for 3 s keeps the leadership, its lock and its calls (embedding rule 10)", async () => {
+test("a service that blocks its event loop for 3 s keeps the leadership, its lock and its calls", async () => {
   const { optionsOf, peers } = await threeMembers();
   const others = [2, 3].map(optionsOf).map(({ id, data }) => {
     return new Program(
@@ -47,7 +47,7 @@ test("a service that blocks its event loop for 3 s keeps the leadership, its loc
   expect(await db.listLocks()).toHaveLength(1);
 });
 
-test("a thread that ends during writes is started again with growing pauses, and no write is lost or doubled (embedding rule 13)", async () => {
+test("a thread that ends during writes is started again with growing pauses, and no write is lost or doubled", async () => {
   const logger = new Lines();
   let next = nextThread();
   const db = await start({
@@ -75,7 +75,7 @@ test("a thread that ends during writes is started again with growing pauses, and
 });
 
 test.each(["an event", "a log line"])(
-  "a damaged log is %s with advice, and the process continues as a client (embedding rule 13)",
+  "a damaged log is %s with advice, and the process continues as a client",
   async (how) => {
     const { optionsOf } = await threeMembers();
     const [logger, thread] = [new Lines(), nextThread()];
@@ -149,7 +149,7 @@ test.each([
   [[], "raise the option maxHeapBytes of embed, which is 64 MiB"],
   [["--max-old-space-size=100"], "raise Node's flag --max-old-space-size=100"],
 ])(
-  "a member names the setting before and when its heap is full, and starts again with its data: %j (embedding rule 29)",
+  "a member names the setting before and when its heap is full, and starts again with its data: %j",
   async (flags, advice) => {
     const lines = (await run(HOARDER, ...flags, "main.js")).split("\n");
 
@@ -163,7 +163,7 @@ test.each([
 );
 
 test.each([{ maxHeapBytes: 1000 }, { maxHeapBytes: 2 ** 30, thread: false }])(
-  "embed refuses %j (embedding rule 29)",
+  "embed refuses %j",
   async (options) => {
     await expect(start({ thread: true, ...options })).rejects.toMatchObject({
       code: "RAFT_INVALID_OPTION",

@@ -79,7 +79,7 @@ async function everyMinute({ cluster, clock, db }: World): Promise<() => Promise
 }
 
 test.each([8 * HOUR, -8 * HOUR, 90_000])(
-  "store rule 86: schedules and keys follow the majority while the leader's clock is wrong by %d ms @slow",
+  "schedules and keys follow the majority while the leader's clock is wrong by %d ms @slow",
   async (offsetMs) => {
     const world = await start(3);
     const { cluster, clock, db, errors, leader } = world;
@@ -104,7 +104,7 @@ test.each([8 * HOUR, -8 * HOUR, 90_000])(
   },
 );
 
-test("store rule 86: if one member is down and the clock of another jumps, the steady clock counts @slow", async () => {
+test("if one member is down and the clock of another jumps, the steady clock counts @slow", async () => {
   const world = await start(3);
   const { cluster, clock, errors, leader, others } = world;
   const untilNext = await everyMinute(world);
@@ -118,7 +118,7 @@ test("store rule 86: if one member is down and the clock of another jumps, the s
   expect(await untilNext()).toBeLessThanOrEqual(60_000);
 });
 
-test("store rule 86: while no majority agrees on the time, writes go on and no key ends early", async () => {
+test("while no majority agrees on the time, writes go on and no key ends early", async () => {
   const { cluster, clock, db, errors, restart } = await start(3);
   await clock.settle(db.put("before", "1", { ttlMs: HOUR }));
   errors.set("n1", 8 * HOUR);
@@ -135,7 +135,7 @@ test("store rule 86: while no majority agrees on the time, writes go on and no k
 });
 
 test.each([1, 3])(
-  "store rule 87: a cluster of %d recovers after all clocks were wrong",
+  "a cluster of %d recovers after all clocks were wrong",
   async (size) => {
     const world = await start(size);
     const { cluster, clock, errors } = world;
@@ -173,7 +173,7 @@ const OBSERVERS: Record<string, (db: Client) => Promise<boolean>> = {
 test.each(
   Object.entries(OBSERVERS).flatMap(([name, sees]) => [1, 3].map((size) => ({ name, sees, size }))),
 )(
-  "store rule 88: $name sees no key whose lifetime ended while all $size members were down",
+  "$name sees no key whose lifetime ended while all $size members were down",
   async ({ sees, size }) => {
     const { clock, db, restart } = await start(size);
     await clock.settle(db.use(codes).add("a"));
@@ -184,7 +184,7 @@ test.each(
   },
 );
 
-test("store rules 1 and 88: a key lasts for its lifetime on each member, however often the cluster restarts @slow", async () => {
+test("a key lasts for its lifetime on each member, however often the cluster restarts @slow", async () => {
   const { cluster, clock, db, connect, restart } = await start(3);
   await clock.settle(db.put("code", "1", { ttlMs: 30_000 }));
   const end = clock.now() + 30_000;
@@ -202,7 +202,7 @@ test("store rules 1 and 88: a key lasts for its lifetime on each member, however
   expect(await read()).toEqual([undefined, undefined, undefined]);
 });
 
-test("store rule 89: only a read of an overdue key waits, and a local read never does", async () => {
+test("only a read of an overdue key waits, and a local read never does", async () => {
   const { cluster, clock, db, errors, leader, others, connect } = await start(3);
   const [follower = ""] = others;
   const reader = connect(follower);
@@ -225,7 +225,7 @@ test("store rule 89: only a read of an overdue key waits, and a local read never
   });
 });
 
-test("store rules 89 and 233: a read through an index waits for an overdue row", async () => {
+test("a read through an index waits for an overdue row", async () => {
   const { clock, db, errors, others, connect } = await start(3);
   const [follower = ""] = others;
   const { total } = connect(follower).table(codes, "all");
@@ -238,7 +238,7 @@ test("store rules 89 and 233: a read through an index waits for an overdue row",
   expect(await clock.settle(total.get())).toBe(0);
 });
 
-test("store rule 89: no read waits at the former end of an extended lifetime", async () => {
+test("no read waits at the former end of an extended lifetime", async () => {
   const { clock, db, errors, others, connect } = await start(3);
   const [follower = ""] = others;
   const reader = connect(follower);
@@ -254,7 +254,7 @@ test("store rule 89: no read waits at the former end of an extended lifetime", a
   expect(clock.now() - before).toBeLessThan(100);
 });
 
-test("store rule 90: increment with ttlMs counts within a window that begins with the key", async () => {
+test("increment with ttlMs counts within a window that begins with the key", async () => {
   const { clock, db } = await start(1);
   const count = async () => (await clock.settle(db.increment("n", 1, { ttlMs: 1_000 }))).value;
   await clock.settle(db.transaction((tx) => tx.increment("n", 1, { ttlMs: 1_000 })));
@@ -267,7 +267,7 @@ test("store rule 90: increment with ttlMs counts within a window that begins wit
   expect(await count()).toBe(1);
 });
 
-test("store rule 130: the dates of jobs stay the same after outages, also if the clock of a client is wrong @slow", async () => {
+test("the dates of jobs stay the same after outages, also if the clock of a client is wrong @slow", async () => {
   const { clock, db, restart, cluster } = await start(3);
   await clock.advance(2_000);
   const queue = db.queue("q");
@@ -309,7 +309,7 @@ test("store rule 130: the dates of jobs stay the same after outages, also if the
   await clock.settle(reader.close());
 });
 
-test("store rule 130: a long outage keeps its place among any number of short ones", () => {
+test("a long outage keeps its place among any number of short ones", () => {
   const wallTime = new WallTime(memoryTables(), STORE_BOUNDS.wallPeriods);
   wallTime.onStamp(1_000_000, 0);
   wallTime.onStamp(undefined, 100);

@@ -192,7 +192,7 @@ test("the format version does not rise while a member is silent, and the log and
   ).toHaveLength(1);
 });
 
-test("store rule 7: an idle cluster writes nothing, before and after its format version was raised", async () => {
+test("an idle cluster writes nothing, before and after its format version was raised", async () => {
   const old = await Builds.start(1);
   const first = old.leader?.status().lastIndex;
   await old.clock.advance(60_000);

@@ -32,7 +32,7 @@ function startScans(count: number) {
 }
 
 describe("queries that read many records", () => {
-  test("store rule 119: eight scans run at a time, and the others follow in order", async () => {
+  test("eight scans run at a time, and the others follow in order", async () => {
     const { clock, started, running } = startScans(20);
     await clock.advance(1000);
     expect(started).toHaveLength(STORE_BOUNDS.scans);
@@ -47,7 +47,7 @@ describe("queries that read many records", () => {
     expect(clock.timers).toBe(0);
   });
 
-  test("store rule 119: a scan that is cancelled, even after it was woken, blocks no other", async () => {
+  test("a scan that is cancelled, even after it was woken, blocks no other", async () => {
     const { clock, scans, running } = startScans(STORE_BOUNDS.scans);
     const [cancelled, forgotten] = [scans.run(() => 1), scans.run(() => 2)];
     const last = answerOf(() => scans.run(() => 3));
@@ -71,7 +71,7 @@ function startViews() {
 }
 
 describe("the views of module queries", () => {
-  test("store rule 120: a range counts each value that it returns, also one that has changed since", async () => {
+  test("a range counts each value that it returns, also one that has changed since", async () => {
     const { views, put } = startViews();
     for (const key of ["m/a", "m/b", "m/c"]) put(key, "old");
     const view = views.open("m");
@@ -86,7 +86,7 @@ describe("the views of module queries", () => {
     expect(taken.toSorted()).toEqual(["m/a", "m/b"]);
   });
 
-  test("store rule 120: the oldest view ends if all views together keep more than 32 MiB", () => {
+  test("the oldest view ends if all views together keep more than 32 MiB", () => {
     const { views, put } = startViews();
     const all = ["l", "m", "n"].map((module) => {
       for (let n = 0; n < 11; n += 1) put(`${module}/${n}`, LARGE);
@@ -100,7 +100,7 @@ describe("the views of module queries", () => {
   });
 });
 
-test("store rule 120: arrays and objects count as more than their text, but any single value can be read", () => {
+test("arrays and objects count as more than their text, but any single value can be read", () => {
   const objects = { json: `[${"{},".repeat(MIB / 3 - 2)}{}]` };
   const allowance = new Allowance("m.call");
   for (let n = 0; n < 3; n += 1) allowance.take(objects);
@@ -147,7 +147,7 @@ describe("a module that reads much", () => {
     return { clock, module: client.use(greedy) };
   }
 
-  test("store rule 120: a command or a query can read 16 MiB, and rejects with RAFT_TOO_LARGE after that @slow", async () => {
+  test("a command or a query can read 16 MiB, and rejects with RAFT_TOO_LARGE after that @slow", async () => {
     const { clock, module } = await start();
     const tooLarge = { code: "RAFT_TOO_LARGE" };
 
@@ -158,7 +158,7 @@ describe("a module that reads much", () => {
     await expect(clock.settle(module.scan())).rejects.toMatchObject(tooLarge);
   });
 
-  test("store rule 120: queries that run at the same time share 16 MiB, and all get their answers @slow", async () => {
+  test("queries that run at the same time share 16 MiB, and all get their answers @slow", async () => {
     const { clock, module } = await start();
     let open: (() => void) | undefined;
     gate = new Promise((resolve) => (open = resolve));
@@ -192,7 +192,7 @@ describe.each(["key", "index"] as const)("a query that scans by %s and stops ear
     },
   });
 
-  test("store rule 120: only the rows that the query has used count for its 16 MiB @slow", async () => {
+  test("only the rows that the query has used count for its 16 MiB @slow", async () => {
     const world = await World.start({}, () => ({ modules: [peeking], commandTimeoutMs: 60_000 }));
     onTestFinished(async () => {
       await world.stop();
@@ -212,7 +212,7 @@ describe.each(["key", "index"] as const)("a query that scans by %s and stops ear
   });
 });
 
-test("store rule 119: a module can still read ranges after the process was paused within eight of them @slow", async () => {
+test("a module can still read ranges after the process was paused within eight of them @slow", async () => {
   const counter = defineModule("counter", {
     tables: { values: table<string>() },
     commands: {},

@@ -11,7 +11,7 @@ import { entryOf, nested, ODD_TEXTS } from "../support/odd-texts.ts";
 import { WorkerWorld } from "../support/workers.ts";
 import { loggerFor } from "../../integrations/two-phase/shop.ts";
 
-describe.each(ODD_TEXTS)("store rule 105: a stored text that %s", (_, json) => {
+describe.each(ODD_TEXTS)("a stored text that %s", (_, json) => {
   test("the checks for new texts refuse it", () => {
     expect(isDataText(json)).toBe(false);
     expect(() => valueFromJson(json)).toThrow(SyntaxError);
@@ -66,7 +66,7 @@ describe.each(ODD_TEXTS)("store rule 105: a stored text that %s", (_, json) => {
   });
 });
 
-test("store rule 105: a text with 100 levels is data, also with bytes in the last one", () => {
+test("a text with 100 levels is data, also with bytes in the last one", () => {
   for (const text of [nested(100), nested(100, '{"$bytes":"AA=="}'), nested(99, '{"a":1e+308}')]) {
     expect(isDataText(text)).toBe(true);
     expect(valueToJson(dataIn(text))).toBe(text);
@@ -82,7 +82,7 @@ test("an error of the process is no verdict on a text", () => {
   expect(() => dataIn("[]")).toThrow(RangeError);
 });
 
-test("store rule 112: the leader checks a text without parsing it, which could take longer than an election timeout", () => {
+test("the leader checks a text without parsing it, which could take longer than an election timeout", () => {
   const parse = vi.spyOn(JSON, "parse");
   onTestFinished(() => parse.mockRestore());
 
@@ -91,7 +91,7 @@ test("store rule 112: the leader checks a text without parsing it, which could t
   expect(parse.mock.calls.length).toBe(0);
 });
 
-test("store rule 112: the leader accepts a text if and only if clients can parse it @slow", async () => {
+test("the leader accepts a text if and only if clients can parse it @slow", async () => {
   const part = fc.constantFrom(
     "",
     "1e999",
@@ -106,7 +106,7 @@ test("store rule 112: the leader accepts a text if and only if clients can parse
   await fc.assert(property, { numRuns: 1000 });
 });
 
-test("store rule 106: a job that is due after the last possible date has a valid date", async () => {
+test("a job that is due after the last possible date has a valid date", async () => {
   const { clock, cluster, client } = setUp();
   const at = Number.MAX_SAFE_INTEGER;
   await outcome(clock, client.delete("none"));
@@ -118,7 +118,7 @@ test("store rule 106: a job that is due after the last possible date has a valid
   await client.close();
 });
 
-test("store rule 106: a service leaves out instances whose value is not a load", async () => {
+test("a service leaves out instances whose value is not a load", async () => {
   const { clock, client } = setUp();
   const values = [3, { valueOf: 1, toString: 1 }, "high", -1, null];
   for (const [at, value] of values.entries())
@@ -130,7 +130,7 @@ test("store rule 106: a service leaves out instances whose value is not a load",
   await client.close();
 });
 
-test("store rule 106: a long cron expression that never occurs is refused with few computations of dates", () => {
+test("a long cron expression that never occurs is refused with few computations of dates", () => {
   const dates = vi.spyOn(Date, "UTC");
   onTestFinished(() => dates.mockRestore());
 
@@ -139,7 +139,7 @@ test("store rule 106: a long cron expression that never occurs is refused with f
   expect(dates.mock.calls.length).toBeLessThan(100);
 });
 
-test("store rule 107: if changes cannot be decoded, a watch fails, and a cache warns once and recovers", async () => {
+test("if changes cannot be decoded, a watch fails, and a cache warns once and recovers", async () => {
   const { clock, cluster } = setUp();
   const warnings: string[] = [];
   const logger = loggerFor(warnings);

@@ -19,7 +19,7 @@ function leaderWith(costMs: number, answerTo: (read: number) => object = () => E
 const EMPTY = { queues: [], entries: [], more: false };
 
 test.each([queueMetrics, twoPhaseMetrics])(
-  "store rule 108: a flood of calls of %o takes a twentieth of the time, and a former leader reports nothing",
+  "a flood of calls of %o takes a twentieth of the time, and a former leader reports nothing",
   async (metrics) => {
     const leader = leaderWith(50);
 
@@ -33,7 +33,7 @@ test.each([queueMetrics, twoPhaseMetrics])(
   },
 );
 
-test("store rule 108: a few calls in a row all read the current state", async () => {
+test("a few calls in a row all read the current state", async () => {
   const leader = leaderWith(10);
 
   for (let call = 0; call < 10; call += 1) await queueMetrics(leader.member);
@@ -41,7 +41,7 @@ test("store rule 108: a few calls in a row all read the current state", async ()
   expect(leader.reads).toBe(10);
 });
 
-test("store rule 108: the metrics of two-phase commit read a limited amount, and have at most 1,000 participants", async () => {
+test("the metrics of two-phase commit read a limited amount, and have at most 1,000 participants", async () => {
   const leader = leaderWith(0, (read) => {
     const pending = Array.from({ length: 100 }, (_, at) => `${read}/${at}`);
     const decision = { state: "committed", id: `${read}`, name: "n", decidedAt: 0 };

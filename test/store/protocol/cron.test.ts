@@ -29,7 +29,7 @@ test.each([
   },
 );
 
-describe("store rule 61: a local time that is skipped when clocks change runs right after the gap", () => {
+describe("a local time that is skipped when clocks change runs right after the gap", () => {
   test.each([
     ["30 2 * * *", "Europe/Berlin", "2026-03-28 12:00", ["2026-03-29 01:00", "2026-03-30 00:30"]],
     ["*/15 2 * * *", "Europe/Berlin", "2026-03-28 12:00", ["2026-03-29 01:00", "2026-03-30 00:00"]],
@@ -48,7 +48,7 @@ describe("store rule 61: a local time that is skipped when clocks change runs ri
   });
 });
 
-describe("store rule 61: a local time that occurs twice runs the first time", () => {
+describe("a local time that occurs twice runs the first time", () => {
   test.each([
     ["30 2 * * *", "Europe/Berlin", "2026-10-24 12:00", ["2026-10-25 00:30", "2026-10-26 01:30"]],
     ["*/30 2 * * *", "Europe/Berlin", "2026-10-25 00:00", ["2026-10-25 00:30", "2026-10-26 01:00"]],
@@ -71,7 +71,7 @@ describe("store rule 61: a local time that occurs twice runs the first time", ()
   });
 });
 
-describe("store rule 61: a schedule for every hour runs once in each hour that passes", () => {
+describe("a schedule for every hour runs once in each hour that passes", () => {
   test.each([
     ["30 * * * *", "Europe/Berlin", "2026-10-25 00:00", ["00:30", "01:30", "02:30"]],
     ["30 * * * *", "Europe/Berlin", "2026-03-29 00:00", ["00:30", "01:30", "02:30"]],
@@ -140,7 +140,7 @@ test.each([
 
 const october = (time: string): number => Date.parse(`2026-10-${time}Z`);
 
-test("store rule 80: the first of six fields is the second, also while clocks are set back", () => {
+test("the first of six fields is the second, also while clocks are set back", () => {
   const cron = new Cron("10,40 30 2 * * *", "Europe/Berlin");
   expect(cron.next(october("25T00:29:50"))).toBe(october("25T00:30:10"));
   expect(cron.next(october("25T00:30:10"))).toBe(october("25T00:30:40"));
@@ -192,7 +192,7 @@ const valuesFrom = (values: readonly number[]): fc.Arbitrary<Values> =>
 /** Clocks change at these hours. */
 const hours = valuesFrom([0, 1, 2, 3, 22, 23]);
 
-test("store rule 61: the next and the latest occurrence agree with a model around changes of clocks @slow", async () => {
+test("the next and the latest occurrence agree with a model around changes of clocks @slow", async () => {
   const moments = fc.array(fc.double({ min: 0.5, max: 1.99, noNaN: true }), {
     minLength: 1,
     maxLength: 5,

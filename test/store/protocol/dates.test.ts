@@ -17,7 +17,7 @@ const ISO = "2030-01-31T12:00:00.000Z";
 const TEXT = `{"$date":"${ISO}","$bytes":null}`;
 const at = new Date(ISO);
 
-test("store rule 170: a date has one text, whatever its realm or subclass is, also under fake timers", () => {
+test("a date has one text, whatever its realm or subclass is, also under fake timers", () => {
   class Zoned extends Date {
     override toISOString(): string {
       return "2030-01-31T13:00:00.000+01:00";
@@ -41,7 +41,7 @@ test.each([
   [{ $date: ISO, $bytes: null }, `{"$$bytes":null,"$date":"${ISO}"}`],
   [{ 'a,"$bytes': null }, String.raw`{"a,\"$bytes":null}`],
   [[TEXT], JSON.stringify([TEXT])],
-])("store rule 171: %j is no date", (value, json) => {
+])("%j is no date", (value, json) => {
   expect([toStored(value), fromStored({ json })]).toEqual([{ json }, value]);
 });
 
@@ -53,7 +53,7 @@ test.each([
   "5",
   `"${ISO}","other":1`,
 ])(
-  "store rule 170: the date %s is invalid, and a stored text with it is read as a string",
+  "the date %s is invalid, and a stored text with it is read as a string",
   (date) => {
     const json = `[{"$date":${date},"$bytes":null}]`;
     expect(() => valueFromJson(json)).toThrow(SyntaxError);
@@ -61,7 +61,7 @@ test.each([
   },
 );
 
-test("store rule 170: the deepest date that can be written can be read", () => {
+test("the deepest date that can be written can be read", () => {
   let value: unknown = at;
   for (let level = 0; level < 99; level += 1) value = [value];
   expect(fromStored(toStored(value))).toEqual(value);
@@ -81,7 +81,7 @@ const diary = defineModule("diary", {
   queries: { day: ({ days }) => days.get("day") },
 });
 
-test("store rule 170: dates pass through modules, jobs, progress, results, schedules and workflows", async () => {
+test("dates pass through modules, jobs, progress, results, schedules and workflows", async () => {
   await using db = await testCluster({ modules: [diary], now: new Date("2029-01-01") });
   const seen: unknown[] = [];
   void db.queue(reminders).work((job) => (job.progress([job.data.due]), { sent: job.data.due }));

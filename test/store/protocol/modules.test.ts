@@ -35,7 +35,7 @@ const seats = defineModule("seats", {
   },
 });
 
-test("the types of calls follow from the definition (embedding rule 8)", () => {
+test("the types of calls follow from the definition", () => {
   type Shop = ModuleClient<typeof seats>;
   expectTypeOf<keyof Shop>().toEqualTypeOf<"reserve" | "mistakes" | "hold" | "all">();
   expectTypeOf<Shop["reserve"]>().toEqualTypeOf<
@@ -65,7 +65,7 @@ test.each([
   ["m", { commands: { a: () => 1 }, queries: { a: () => 1 } }, "both a command and a query"],
   ["m", { tables: { a: table } }, "tables.a must be a result of table()"],
   ["m", { comands: {} }, "comands"],
-])("the definition %s %j is refused (embedding rule 8)", (name, definition, problem) => {
+])("the definition %s %j is refused", (name, definition, problem) => {
   expect(() => defineModule(name, definition as never)).toThrow(problem);
 });
 

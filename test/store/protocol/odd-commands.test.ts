@@ -48,12 +48,12 @@ function withLittleStack<Value>(call: () => Value): readonly Value[] {
   return results;
 }
 
-test.each(PLAIN_VALUES)("store rule 110: a put of %s has a fixed verdict", (_, value, stored) => {
+test.each(PLAIN_VALUES)("a put of %s has a fixed verdict", (_, value, stored) => {
   expect(valueIn(putOf(value))).toEqual(stored);
 });
 
 test.each(REFUSED_VALUES)(
-  "store rules 110 and 112: a put with %s is invalid, and the leader refuses it",
+  "a put with %s is invalid, and the leader refuses it",
   (_, value) => {
     expect(valueIn(putOf(value))).toBeUndefined();
     expect(() => check(putOf(value))).toThrow(REFUSED);
@@ -63,7 +63,7 @@ test.each(REFUSED_VALUES)(
 test.each([
   ["a plain put", encodeCommand(put)],
   ["a transaction", encodeCommand({ type: "transaction", when: [], then: [put], else: [] })],
-])("store rule 111: a full stack never makes %s invalid", (_, payload) => {
+])("a full stack never makes %s invalid", (_, payload) => {
   const expected = decodeCommand(payload, FORMAT_VERSION);
 
   const results = withLittleStack(() => decodeCommand(payload, FORMAT_VERSION));
@@ -75,28 +75,28 @@ test.each([
 describe("the result of a user's state machine", () => {
   const nested = (depth: number): unknown => (depth === 0 ? 1 : [nested(depth - 1)]);
 
-  test("store rule 111: a result can have 500 levels, but not 501 or a cycle", () => {
+  test("a result can have 500 levels, but not 501 or a cycle", () => {
     const cycle: unknown[] = [];
     cycle.push(cycle);
     expect(decodeResult(encodeResult(nested(500)))).toEqual({ value: nested(500) });
     expect([nested(501), cycle].map(encodeResult)).toEqual(Array(2).fill("it is not plain data"));
   });
 
-  test("store rule 111: a full stack never becomes a result", () => {
+  test("a full stack never becomes a result", () => {
     const value = nested(20);
     const results = withLittleStack(() => encodeResult(value));
     expect(results).toEqual(results.map(() => encodeResult(value)));
   });
 });
 
-test("store rule 112: the leader accepts each command of a client, and one that it does not know yet", () => {
+test("the leader accepts each command of a client, and one that it does not know yet", () => {
   const examples = Object.values<readonly (readonly [StoreCommand, string])[]>(EXAMPLES).flat();
   for (const [command] of examples) expect(() => check(encodeCommand(command))).not.toThrow();
   expect(() => check(Uint8Array.of(0, 0x91, 0xa1, 0x78))).not.toThrow();
 });
 
 test.each(ODD_TEXTS)(
-  "store rule 112: the leader refuses a value that %s in each place",
+  "the leader refuses a value that %s in each place",
   (_, json) => {
     const odd = { ...put, value: { json } };
     const expected = { type: "value", value: { json } } as const;

@@ -32,7 +32,7 @@ const { data } = fc.letrec((tie) => ({
   ),
 }));
 
-test("all plain data comes back unchanged, also with fields that look like bytes or dates (store rule 170) @slow", async () => {
+test("all plain data comes back unchanged, also with fields that look like bytes or dates @slow", async () => {
   await fc.assert(
     fc.property(data, (given) => {
       expect(fromStored(toStored(given))).toEqual(given);
@@ -174,7 +174,7 @@ test("a transaction reads and writes a table, and changing an object writes noth
   await client.close();
 });
 
-test("store rule 339: valueFromJson refuses an integer that it would round, but none that we write", async () => {
+test("valueFromJson refuses an integer that it would round, but none that we write", async () => {
   expect(() => valueFromJson('{"id":1234567890123456789}')).toThrow("would be rounded");
   expect(valueFromJson('"1234567890123456789"')).toBe("1234567890123456789");
   await fc.assert(

@@ -1,4 +1,4 @@
-/** Rules 350 to 355: rows that another release has written. */
+/** Tests rows that another release has written. */
 
 import { inspect } from "node:util";
 import { type } from "arktype";
@@ -96,7 +96,7 @@ async function start(schema: unknown) {
 }
 
 describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
-  test("store rule 350: each typed read has the defaults, and shows no unknown field", async () => {
+  test("each typed read has the defaults, and shows no unknown field", async () => {
     const { calls, reads } = await start(schema);
 
     const all = [...(await reads()), ...(await calls.all())];
@@ -105,7 +105,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     expect(inspect(all, { depth: 9, showHidden: true })).not.toContain("secret");
   });
 
-  test("store rule 351: each typed write keeps the unknown fields of each read, also in an array @slow", async () => {
+  test("each typed write keeps the unknown fields of each read, also in an array @slow", async () => {
     const { db, calls, orders, reads, stored } = await start(schema);
     const rows = await reads();
     const [first] = rows as [Order];
@@ -133,7 +133,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     }
   });
 
-  test("store rule 351: a request sets no hidden field, and a copy in another table keeps them", async () => {
+  test("a request sets no hidden field, and a copy in another table keeps them", async () => {
     const { db, orders, stored } = await start(schema);
     const request = { note: "forged", isAdmin: true, "Symbol(quorate.hidden)": { note: "forged" } };
     const row = changed((await orders.get("1")).value);
@@ -145,7 +145,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     expect((await db.get("other/1")).value).toEqual(CHANGED);
   });
 
-  test("store rule 351: another table gets no hidden field if a field is left out, or its schema refuses or knows that one", async () => {
+  test("another table gets no hidden field if a field is left out, or its schema refuses or knows that one", async () => {
     const { db, orders } = await start(schema);
     const row = (await orders.get("1")).value as Order;
     const shape = Object.fromEntries(Object.keys(row).map((name) => [name, z.unknown()]));
@@ -160,7 +160,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
     expect((await db.get("other/1")).value).toEqual(structuredClone(rest));
   });
 
-  test("store rule 353: an invalid row rejects commands and transactions, and other reads log it once and let it be repaired", async () => {
+  test("an invalid row rejects commands and transactions, and other reads log it once and let it be repaired", async () => {
     const { db, calls, orders, reads, stored } = await start(schema);
     const warn = vi.spyOn(console, "warn").mockImplementation(() => undefined);
     onTestFinished(() => warn.mockRestore());
@@ -187,7 +187,7 @@ describe.each(Object.entries(SCHEMAS))("with %s", (_, schema) => {
   });
 });
 
-test("store rule 354: compareAndSet notices the change of a hidden field", async () => {
+test("compareAndSet notices the change of a hidden field", async () => {
   const { db, orders } = await start(SCHEMAS.zod);
   const value = (await orders.get("1")).value as Order;
   await db.put("shop/carts/1", { ...STORED, note: "newer" });
@@ -232,11 +232,11 @@ test.each([
     v.object({ a: v.undefinedable(v.string()) }),
     { a: undefined },
   ],
-])("store rule 352: a write is refused if its schema %s", (_, schema, data) => {
+])("a write is refused if its schema %s", (_, schema, data) => {
   expect(() => write(schema, data)).toThrow("transform the value before you write it");
 });
 
-test("store rule 352: an item with hidden fields can be trimmed, but not moved by the schema", () => {
+test("an item with hidden fields can be trimmed, but not moved by the schema", () => {
   const schema = z
     .array(z.object({ sku: z.string().trim() }))
     .transform((all) => all.toSorted((a, b) => a.sku.localeCompare(b.sku)));
@@ -246,13 +246,13 @@ test("store rule 352: an item with hidden fields can be trimmed, but not moved b
   expect(() => write(schema, [second, first])).toThrow("moves or changes the items");
 });
 
-test("store rule 351: schemas that refuse symbols accept a row with hidden fields", () => {
+test("schemas that refuse symbols accept a row with hidden fields", () => {
   const schema = z.record(z.string(), z.number()).transform(({ a }) => ({ a }));
 
   expect(write(schema, read(schema, { a: 1, b: 2 }))).toEqual({ a: 1, b: 2 });
 });
 
-test("store rule 351: hidden fields can have any name and type", () => {
+test("hidden fields can have any name and type", () => {
   const schema = z.object({ at: z.coerce.date() });
   const data = {
     at: new Date(1),
@@ -264,7 +264,7 @@ test("store rule 351: hidden fields can have any name and type", () => {
   expect(toStored(write(schema, read(schema, data)))).toEqual(toStored(data));
 });
 
-test("store rule 353: inspectRow names defaults, changed values, and defaults of indexed fields", () => {
+test("inspectRow names defaults, changed values, and defaults of indexed fields", () => {
   const users = table(z.object({ name: z.string().trim(), city: z.string().default("Oslo") }));
   const ann = toStored({ name: "ann", age: 7 });
 
@@ -282,13 +282,13 @@ test("store rule 353: inspectRow names defaults, changed values, and defaults of
   );
 });
 
-test("store rule 355: two tables cannot have the same stored name", () => {
+test("two tables cannot have the same stored name", () => {
   const tables = { users: table<number>(), members: table<number>().storedAs("users") };
 
   expect(() => defineModule("club", { tables })).toThrow("the stored names of the tables");
 });
 
-test("store rules 351 to 353: a schema that changes its input in place is noticed", () => {
+test("a schema that changes its input in place is noticed", () => {
   const item = z.object({ c: z.number() });
   const multiplies = z.array(z.preprocess((row: { c: number }) => ((row.c *= 100), row), item));
   const deletes = z.preprocess((row: { x?: number }) => (delete row.x, row), item);
@@ -299,7 +299,7 @@ test("store rules 351 to 353: a schema that changes its input in place is notice
   expect(write(deletes, read(deletes, { c: 1, x: 2 }))).toEqual({ c: 1, x: 2 });
 });
 
-test("store rule 352: a hidden field cannot bring back a value that a write removes", () => {
+test("a hidden field cannot bring back a value that a write removes", () => {
   const schema = z.preprocess(
     ({ email, ...rest }: { email?: string }) => ({ mail: email, ...rest }),
     z.object({ mail: z.string().optional() }),
@@ -310,7 +310,7 @@ test("store rule 352: a hidden field cannot bring back a value that a write remo
   expect(write(schema, { ...row, mail: "b" })).toEqual({ email: "a", mail: "b" });
 });
 
-test("store rule 351: a request erases no unknown field of an invalid row, but code can remove a field", () => {
+test("a request erases no unknown field of an invalid row, but code can remove a field", () => {
   const schema = z.object({ a: z.number().optional() });
   const row = readRow(
     typeOf(schema),
@@ -333,7 +333,7 @@ test.each([
   ["a default of zod", z.object({ rights: zodRights.default({ roles: [] }) })],
   ["catch", z.object({ rights: zodRights.catch({ roles: [] }) })],
   ["fallback", v.object({ rights: v.fallback(valibotRights, { roles: [] }) })],
-])("store rule 350: two rows or jobs share no object of %s", (_, schema) => {
+])("two rows or jobs share no object of %s", (_, schema) => {
   for (const output of [read(schema, {}), parserOf(schema)?.("the job", {})])
     (output as { rights: { roles: string[] } }).rights.roles.push("admin");
 

@@ -90,7 +90,7 @@ const range = fc.record({
 const isIndexed = (value: unknown): boolean =>
   value !== undefined && value !== null && !Array.isArray(value);
 
-describe("store rules 233 and 234: an index answers like filtering and sorting", () => {
+describe("an index answers like filtering and sorting", () => {
   test("the texts of lists of values sort like these lists", async () => {
     const unit = fc.constantFrom(..."\0\x01\x02a\ud7fe\ud7ff\udfff\ud800\ue000\uffff".split(""));
     const value = fc.oneof(
@@ -157,7 +157,7 @@ describe("store rules 233 and 234: an index answers like filtering and sorting",
   });
 });
 
-describe("store rule 235: a unique index decides like a scan", () => {
+describe("a unique index decides like a scan", () => {
   test("a transaction is refused exactly if two rows would have the same value at its end", async () => {
     await fc.assert(
       fc.property(transactions, async (all) => {
@@ -240,7 +240,7 @@ describe("store rule 235: a unique index decides like a scan", () => {
   });
 });
 
-describe("store rules 237 and 238: builds and drops are a part of the state", () => {
+describe("builds and drops are a part of the state", () => {
   test("a member that restores a snapshot continues a build", async () => {
     const [first, second] = [newStore(), newStore()];
     for (const row of "abcde") await first.store.apply(operationOf([row, { a: 1 }]));

@@ -67,20 +67,20 @@ describe.each<readonly [string, StoreCommand]>([
     { type: "effects", parts: [{ reads: [], operations: [...deletes, last], outcome }] },
   ],
 ])("a command whose last key is in %s", (_, command) => {
-  test("store rule 113: the command can touch 16 MiB", async () => {
+  test("the command can touch 16 MiB", async () => {
     const { store } = await storeWith(0);
     await store.apply(command);
     expect(store.get("large/0")).toBeUndefined();
   });
 
-  test("store rule 113: the command has no effect if it touches one character more", async () => {
+  test("the command has no effect if it touches one character more", async () => {
     const { store } = await storeWith(1);
     expect(await store.apply(command)).toEqual({ status: "excessive" });
     expect(store.get("large/0")).toBeDefined();
   });
 });
 
-test("store rule 113: the reads of a module count, and a key that is named twice counts once", async () => {
+test("the reads of a module count, and a key that is named twice counts once", async () => {
   const { store } = await storeWith(1);
   const reads = [{ key: "last", value: "v" }];
   const effects = { type: "effects", parts: [{ reads, operations: deletes, outcome }] } as const;
@@ -95,7 +95,7 @@ test.each([
   [0, "ok"],
   [1, TOUCHES_TOO_MUCH],
 ])(
-  "store rule 113: a job whose writes touch 16 MiB and %i characters ends with: %s",
+  "a job whose writes touch 16 MiB and %i characters ends with: %s",
   async (length, status) => {
     const queues = await storeWith(length);
     const worker = await queues.worker();
@@ -111,7 +111,7 @@ test.each([
   },
 );
 
-test("store rule 113: a client gets RAFT_TOO_LARGE for a transaction that touches too much", async () => {
+test("a client gets RAFT_TOO_LARGE for a transaction that touches too much", async () => {
   const world = await World.start();
   const client = world.client("n1");
   const { clock } = world.cluster;
@@ -225,7 +225,7 @@ describe("a member whose memory is always full", () => {
     ]),
   ];
 
-  test("store rule 114: the member has the same results and the same state as one that never pauses, also after crashes", async () => {
+  test("the member has the same results and the same state as one that never pauses, also after crashes", async () => {
     const commands = fc.array(command, { maxLength: 60, size: "max" });
     const restarts = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { maxLength: 3 });
     const memory = fc.constantFrom(1, 500);
@@ -296,7 +296,7 @@ describe("a command that changes very many records", () => {
     ["a worker is lost", [...running, tick], endLease],
     ["a queue is emptied", times(1000, job), { type: "empty-queue", queue: "q", withBegun: true }],
   ])(
-    "store rule 114: a member keeps few changes in memory while %s",
+    "a member keeps few changes in memory while %s",
     async (_, before, command) => {
       const day = { ...grant, ttlMs: 86_400_000 };
       const all = [day, day, ...before, command];
@@ -322,7 +322,7 @@ describe("a command that changes very many records", () => {
   );
 });
 
-test("store rule 114: a member keeps few workers in memory while workers with many jobs go away", async () => {
+test("a member keeps few workers in memory while workers with many jobs go away", async () => {
   const queue = "q".repeat(1000);
   const workers = times(10, (n) => ({ lease: 1, request: n + 1 }));
   const before: readonly StoreCommand[] = [
@@ -345,7 +345,7 @@ test("store rule 114: a member keeps few workers in memory while workers with ma
   expect(changed.peak).toBeLessThan(workers.length);
 });
 
-test("store rule 116: a batch ends as soon as its results are large, and the next one continues with the same sessions", async () => {
+test("a batch ends as soon as its results are large, and the next one continues with the same sessions", async () => {
   const session = { sessionKey: 1n, sessionId: 1, lowestOutstanding: 1 };
   const commands = [{ type: "put", key: "last", value: LARGE } as const, last, last, last];
   const entries = [
@@ -366,7 +366,7 @@ test("store rule 116: a batch ends as soon as its results are large, and the nex
   expect((await bytesOf(parts)) === (await bytesOf(whole))).toBe(true);
 });
 
-test("store rule 119: all texts of dead letters count for the size of an answer", async () => {
+test("all texts of dead letters count for the size of an answer", async () => {
   const queues = new QueueStore();
   const worker = await queues.worker({ concurrency: 1 });
   const text = "t".repeat(1000);
@@ -386,7 +386,7 @@ const work = (n: number, queue = "q") => {
   return { type: "work", ...worker, queue, concurrency: 0 } as const;
 };
 
-test("store rule 124: the leader refuses a new worker if there are 100,000, but an existing one can change", async () => {
+test("the leader refuses a new worker if there are 100,000, but an existing one can change", async () => {
   const queues = new QueueStore();
   const { store } = queues;
   await store.applyAll(times(6, () => [0, grant]));

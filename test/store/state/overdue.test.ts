@@ -83,7 +83,7 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
       return slow;
     }
 
-    test("store rule 310: other commands share one budget, and the leader works off the rest", async () => {
+    test("other commands share one budget, and the leader works off the rest", async () => {
       const slow = await overdue();
       await slow.store.apply(OTHER);
       expect(slow.rows).toBe(8);
@@ -96,12 +96,12 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
     test.each<[string, StoreCommand]>([
       ["an operation", { type: "increment", key: LAST, by: 1 }],
       ["a unique check", { type: "put", key: "m/a/new", value: toStored({ id: "9" }) }],
-    ])("store rule 311: %s does not see an overdue row", async (_, command) => {
+    ])("%s does not see an overdue row", async (_, command) => {
       const { store } = await overdue();
       expect(await store.apply(command)).toEqual({ status: "ok" });
     });
 
-    test("store rule 311: a command that has read a count runs again if its table has overdue rows", async () => {
+    test("a command that has read a count runs again if its table has overdue rows", async () => {
       const { store } = await overdue();
       const effects = { reads: [], operations: [], outcome: { type: "returned" } } as const;
       expect(
@@ -122,7 +122,7 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
       });
     });
 
-    test("store rule 312: only the reads that meet an overdue row wait, also after a restore", async () => {
+    test("only the reads that meet an overdue row wait, also after a restore", async () => {
       const slow = new Slow();
       await slow.store.machine.restore((await overdue()).store.machine.snapshot());
       for (const table of ["a", "b"])
@@ -134,7 +134,7 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
           expect((await slow.read(query)) instanceof Wait, query.type).toBe(table === "a");
     });
 
-    test("store rule 312: a view notices an overdue row that has ended since it was opened", async () => {
+    test("a view notices an overdue row that has ended since it was opened", async () => {
       const slow = await overdue();
       const answer = await slow.read({
         type: "visit",
@@ -148,7 +148,7 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
       expect(answer).toBeInstanceOf(Wait);
     });
 
-    test("store rule 312: a key for which a read waits ends with the next tick", async () => {
+    test("a key for which a read waits ends with the next tick", async () => {
       const slow = await overdue();
       await slow.read({ type: "get", key: LAST });
       await slow.lead();
@@ -156,13 +156,13 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
       expect(slow.rows).toBeGreaterThan(0);
     });
 
-    test("store rule 312: a follower sends such a read to the leader", async () => {
+    test("a follower sends such a read to the leader", async () => {
       const slow = await overdue();
       slow.store.machine.redirect = () => rejection("RAFT_NOT_LEADER", "ask the leader");
       await expect(slow.read({ type: "get", key: LAST })).rejects.toThrow("ask the leader");
     });
 
-    test("store rule 310: a lease ends, and a delayed job starts, ahead of the rows", async () => {
+    test("a lease ends, and a delayed job starts, ahead of the rows", async () => {
       const slow = await overdue();
       const worker = await slow.worker();
       await slow.enqueue("job", { delayMs: 1 });
@@ -176,7 +176,7 @@ describe.each(["lifetime", "outage", "expired lease", "revoked lease"])(
   },
 );
 
-test("store rule 5: the locks of a large lease pass on in steps", async () => {
+test("the locks of a large lease pass on in steps", async () => {
   const slow = new Slow();
   const lease = await slow.grant(2000);
   for (const id of IDS) await slow.lock(id, lease, Number(id) + 1);
@@ -187,7 +187,7 @@ test("store rule 5: the locks of a large lease pass on in steps", async () => {
   expect(await state()).toMatchObject({ state: { status: "granted" } });
 });
 
-test("store rule 311: an overdue lease gets no lock, and cannot be renewed", async () => {
+test("an overdue lease gets no lock, and cannot be renewed", async () => {
   const slow = new Slow();
   await slow.lock("lock", await slow.grant(2000), 1);
   const lease = await slow.grant(2001);
@@ -199,7 +199,7 @@ test("store rule 311: an overdue lease gets no lock, and cannot be renewed", asy
   });
 });
 
-test("store rule 313: jobs with one key keep their order while they are overdue, and other keys do not wait", async () => {
+test("jobs with one key keep their order while they are overdue, and other keys do not wait", async () => {
   const slow = new Slow();
   for (const [at, id] of IDS.entries())
     await slow.enqueue(id, {
@@ -234,7 +234,7 @@ describe.each([
     { priority: "high", at: 200, key: "own" },
     { priority: "low", queue: "r", delayMs: 200 },
     { priority: "low", queue: "r", at: 200 },
-  ] as const)("store rule 316: do not delay %j, also after a restore", async (other) => {
+  ] as const)("do not delay %j, also after a restore", async (other) => {
     const [first, slow] = [await withBacklog(String), new Slow()];
     await first.enqueue("other", other);
     await slow.store.machine.restore(first.store.machine.snapshot());
@@ -247,7 +247,7 @@ describe.each([
     expect((await slow.status())?.delayed).toBeGreaterThan(30);
   });
 
-  test("store rule 313: keep their place before a later job of a higher priority with the same key", async () => {
+  test("keep their place before a later job of a higher priority with the same key", async () => {
     const slow = await withBacklog((id) => (id === 39 ? "k" : undefined));
     await slow.enqueue("high", { priority: "high", key: "k", ...when(200) });
     slow.store.time = 1000;
@@ -259,7 +259,7 @@ describe.each([
   });
 });
 
-test("store rule 316: many schedules of one queue do not delay the schedule of another", async () => {
+test("many schedules of one queue do not delay the schedule of another", async () => {
   const slow = new QueueStore(undefined, { ...STORE_BOUNDS, scheduleChecks: 4 });
   const every = {
     type: "set-schedule",
@@ -289,7 +289,7 @@ test("store rule 316: many schedules of one queue do not delay the schedule of a
   expect([(await slow.status("q"))?.waiting, (await slow.status("r"))?.waiting]).toEqual([3, 1]);
 });
 
-test("store rule 310: finished jobs are deleted in steps", async () => {
+test("finished jobs are deleted in steps", async () => {
   const slow = new Slow();
   await slow.configure({ keepMs: 1000 });
   for (const id of IDS) {
@@ -306,7 +306,7 @@ test("store rule 310: finished jobs are deleted in steps", async () => {
   expect(await kept()).toBe(0);
 });
 
-test("store rule 310: the backlog shrinks although clients add more than one budget between two ticks", async () => {
+test("the backlog shrinks although clients add more than one budget between two ticks", async () => {
   const slow = new Slow();
   for (let round = 0; round < 20; round += 1) {
     for (const id of IDS)
@@ -317,7 +317,7 @@ test("store rule 310: the backlog shrinks although clients add more than one bud
   expect(slow.store.get("18/9")).toBeUndefined();
 });
 
-test("store rule 313: a job with replace does not overtake an overdue job", async () => {
+test("a job with replace does not overtake an overdue job", async () => {
   const slow = new Slow();
   await slow.enqueue("a", { key: "k", replace: true, nonce: undefined });
   for (const id of IDS) await slow.enqueue(id, { key: id === "9" ? "k" : id, delayMs: 10 });
@@ -328,7 +328,7 @@ test("store rule 313: a job with replace does not overtake an overdue job", asyn
   expect((await slow.query({ type: "job", queue: "q", id: "c" })).job).toBeDefined();
 });
 
-test("store rule 313: overdue appointments keep their place while the wall time is unknown", async () => {
+test("overdue appointments keep their place while the wall time is unknown", async () => {
   const slow = new Slow();
   for (const id of IDS) await slow.enqueue(id, { key: "k", at: 10 });
   const worker = await slow.worker();
@@ -343,7 +343,7 @@ test("store rule 313: overdue appointments keep their place while the wall time 
     expect(await slow.done(worker, await slow.claimOf(worker, id))).toBe("ok");
 });
 
-test("store rule 311: the worker of an overdue lease gets no job", async () => {
+test("the worker of an overdue lease gets no job", async () => {
   const slow = new Slow();
   for (let count = 0; count < 4; count += 1) {
     const lease = await slow.grant(2000);
@@ -356,7 +356,7 @@ test("store rule 311: the worker of an overdue lease gets no job", async () => {
   expect(await slow.status()).toMatchObject({ waiting: 1, running: 0 });
 });
 
-test("store rule 314: ticks, the steps of an index and other commands of the leader take turns, and the ticks keep up with the clients", async () => {
+test("ticks, the steps of an index and other commands of the leader take turns, and the ticks keep up with the clients", async () => {
   const slow = new Slow();
   const { store } = slow;
   for (let id = 0; id < 100; id += 1)
@@ -388,7 +388,7 @@ test("store rule 314: ticks, the steps of an index and other commands of the lea
 });
 
 test.each([{ until: 1000 }, { at: 1000 }])(
-  "store rule 310: workflows that sleep with %o wake in steps",
+  "workflows that sleep with %o wake in steps",
   async (end) => {
     const slow = new Slow();
     const worker = await slow.worker();
@@ -439,7 +439,7 @@ async function crowded(bounds: Partial<typeof STORE_BOUNDS>, tables = memoryTabl
 
 describe("a queue with eight jobs and four workers in one process", () => {
   test.each([{ smallLease: 3 }, { jobsPerCommand: 7 }])(
-    "store rule 310: loses the workers in steps with %j, but none of them gets or finishes a job",
+    "loses the workers in steps with %j, but none of them gets or finishes a job",
     async (bounds) => {
       const { queues, lease } = await crowded({ ...bounds, duePerTick: 2 });
 
@@ -453,14 +453,14 @@ describe("a queue with eight jobs and four workers in one process", () => {
     },
   );
 
-  test("store rule 310: starts the jobs in steps", async () => {
+  test("starts the jobs in steps", async () => {
     const { queues } = await crowded({ startsPerStep: 5 });
     expect(await queues.status()).toMatchObject({ running: 5 });
     await queues.pass(100);
     expect(await queues.status()).toMatchObject({ running: 8 });
   });
 
-  test("store rule 310: deletes the finished jobs in steps when keepJobs is lowered", async () => {
+  test("deletes the finished jobs in steps when keepJobs is lowered", async () => {
     const { queues, workers } = await crowded({ jobsPerCommand: 3 });
     for (const worker of workers) for (const claim of [1, 2]) await queues.done(worker, claim);
     await queues.pass(30_000);
@@ -473,7 +473,7 @@ describe("a queue with eight jobs and four workers in one process", () => {
   });
 
   test.each([{}, { smallLease: 1 }, { jobsPerCommand: 1 }])(
-    "store rule 315: searches no table for a pause, a new leader or the end of the lease, with %j",
+    "searches no table for a pause, a new leader or the end of the lease, with %j",
     async (bounds) => {
       const tables = memoryTables();
       const opened = vi.spyOn(tables, "table");
@@ -493,7 +493,7 @@ describe("a queue with eight jobs and four workers in one process", () => {
 });
 
 test.each(["a pause", "a rate limit"])(
-  "store rule 310: 300 queues wake in steps at the end of %s, also after a restore @slow",
+  "300 queues wake in steps at the end of %s, also after a restore @slow",
   async (cause) => {
     const [first, slow] = [new Slow(), new Slow()];
     const names = Array.from({ length: 300 }, (_, at) => `q${at}`);
@@ -522,7 +522,7 @@ test.each(["a pause", "a rate limit"])(
   },
 );
 
-test("store rule 310: a new maxDeadLetters reaches 600 groups in steps, and a further change overtakes it @slow", async () => {
+test("a new maxDeadLetters reaches 600 groups in steps, and a further change overtakes it @slow", async () => {
   const queues = new QueueStore();
   const worker = await queues.worker();
   for (let claim = 1; claim <= 600; claim += 1) {

@@ -278,7 +278,7 @@ test("a command that loops forever is rejected, and Date and Math.random are res
   expect([Date, Math.random]).toStrictEqual(before);
 });
 
-test("store rule 341: a command that gets no processor time succeeds, with the same random numbers @slow", async () => {
+test("a command that gets no processor time succeeds, with the same random numbers @slow", async () => {
   const dice = defineModule("dice", {
     commands: {
       roll(_, stallMs: number) {
@@ -296,7 +296,7 @@ test("store rule 341: a command that gets no processor time succeeds, with the s
   expect(await rolls(300)).toEqual(await rolls(0));
 });
 
-test("store rule 341: a command that computes too long fails, although a stall has given it more real time @slow", async () => {
+test("a command that computes too long fails, although a stall has given it more real time @slow", async () => {
   let runs = 0;
   const slow = defineModule("slow", {
     commands: {
@@ -322,7 +322,7 @@ test("invalid options and times are refused", async () => {
   await expect(db.grantLease({ ttlMs: 1 })).rejects.toMatchObject(invalid);
 });
 
-test("deploy runs two versions side by side, and calls take no time (store rule 153) @slow", async () => {
+test("deploy runs two versions side by side, and calls take no time @slow", async () => {
   const [old, next] = [oldBilling(1), newBilling(2)];
   await using db = await testCluster({ modules: [old] });
   const { add, total } = db.use(old);
@@ -349,7 +349,7 @@ test("deploy runs two versions side by side, and calls take no time (store rule 
   expect(await db.use(old).total()).toMatchObject({ code: "old" });
 });
 
-test("store rule 403: commands and queries in a test cluster see no caller's context", async () => {
+test("commands and queries in a test cluster see no caller's context", async () => {
   const tenant = new AsyncLocalStorage<string>();
   const look = () => tenant.getStore() ?? "none";
   const module = defineModule("tenants", {
@@ -367,7 +367,7 @@ test("store rule 403: commands and queries in a test cluster see no caller's con
   expect(seen).toEqual(["none", "none", "none"]);
 });
 
-test("store rule 403: a query sees no context if a request has loaded the library @slow", async () => {
+test("a query sees no context if a request has loaded the library @slow", async () => {
   const script = `
     const tenant = new (require("node:async_hooks").AsyncLocalStorage)();
     tenant.run("ann", async () => {
@@ -387,7 +387,7 @@ test("store rule 403: a query sees no context if a request has loaded the librar
   expect(stdout).toBe("none ann\n");
 });
 
-test("store rule 403: a test cluster fails a query that depends on more than its arguments and tables", async () => {
+test("a test cluster fails a query that depends on more than its arguments and tables", async () => {
   let runs = 0;
   const module = defineModule("moody", {
     tables: { rows: table<number>() },

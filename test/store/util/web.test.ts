@@ -8,7 +8,7 @@ import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { readBody } from "../../../src/store/util/web.ts";
 import { collectGarbage } from "../../support/garbage.ts";
 
-test("a body that arrives byte by byte does not keep an object for each byte (http rule 11)", async () => {
+test("a body that arrives byte by byte does not keep an object for each byte", async () => {
   const request = new PassThrough();
   const body = readBody({ headers: {}, openBody: () => request }, systemClock);
   const bytes = Array.from({ length: 10_000 }, (_, at) => at % 251);

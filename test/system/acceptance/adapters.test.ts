@@ -46,7 +46,7 @@ async function setUp() {
   return { first, second, remote, kill };
 }
 
-test("store rule 184: of 50 parallel requests to two applications, exactly 20 pass", async () => {
+test("of 50 parallel requests to two applications, exactly 20 pass", async () => {
   const { first, remote, kill } = await setUp();
   const apps = await Promise.all(
     [first, remote].map((db) =>
@@ -62,7 +62,7 @@ test("store rule 184: of 50 parallel requests to two applications, exactly 20 pa
 });
 
 test.each(["express-session", "@fastify/session"] as const)(
-  "store rule 183: a session of %s holds at all instances, needs at most one write for 1,000 requests, and ends for good",
+  "a session of %s holds at all instances, needs at most one write for 1,000 requests, and ends for good",
   async (library) => {
     const { first, second, remote, kill } = await setUp();
     const gate = new Gate();
@@ -89,7 +89,7 @@ test.each(["express-session", "@fastify/session"] as const)(
   },
 );
 
-test("store rule 186: 10,000 broadcasts arrive once and in order, and Keyv keeps its entries @nightly", async () => {
+test("10,000 broadcasts arrive once and in order, and Keyv keeps its entries @nightly", async () => {
   const { first, second, remote, kill } = await setUp();
   const [a, b, c] = (await chats([remote, first, second])) as [Chat, Chat, Chat];
   const received = (await Promise.all([a.join(), b.join(), c.join()])).map(untilEnd);
@@ -108,7 +108,7 @@ test("store rule 186: 10,000 broadcasts arrive once and in order, and Keyv keeps
     expect(events.map(([, n]) => n)).toEqual([...Array(10_000).keys()]);
 });
 
-test("store rule 187: without the log, each server of socket.io emits gap at a failover, and packets stay in order", async () => {
+test("without the log, each server of socket.io emits gap at a failover, and packets stay in order", async () => {
   const { first, second, remote, kill } = await setUp();
   const all = await chats([first, second, remote], undefined, false);
   const [{ io }] = all as [Chat];

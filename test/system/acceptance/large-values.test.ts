@@ -35,7 +35,7 @@ async function rateOf(connections: number, endpoints: readonly string[]): Promis
   return (1000 * calls) / (performance.now() - startedAt);
 }
 
-test("store rule 118: large requests queue, and cause neither failures nor elections", async () => {
+test("large requests queue, and cause neither failures nor elections", async () => {
   const cwd = await application({ "main.js": MEMBER });
   const { optionsOf, addressOf } = await threeMembers();
   for (const n of [1, 2, 3]) {

@@ -9,7 +9,7 @@ import { Clients, forEach, SmallMember, times } from "./small-heap.ts";
 const timeout = 300_000;
 
 test(
-  "store rules 112, 113, 116 and 117: a member refuses harmful commands, and survives many calls for large values",
+  "a member refuses harmful commands, and survives many calls for large values",
   { timeout },
   async () => {
     const [member] = await SmallMember.cluster("n1");
@@ -46,7 +46,7 @@ test.each([
   ["commands", manyParts, 80],
   ["queries", manyQueries, 64],
 ])(
-  "store rule 118: a member survives many %s with small parts",
+  "a member survives many %s with small parts",
   { timeout },
   async (_, attack, count) => {
     const [member] = await SmallMember.cluster("n1");

@@ -83,7 +83,7 @@ interface Seen {
 }
 
 test.for(["lease", "linearizable"])(
-  `store rules 150 and 151: no %s read is stale while services are paused and killed (SEED=${seed})`,
+  `no %s read is stale while services are paused and killed (SEED=${seed})`,
   { timeout: longMs + 120_000 },
   async (consistency) => {
     const cwd = await application({ "counts.js": MODULE, "main.js": SERVICE });

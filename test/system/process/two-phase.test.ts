@@ -47,7 +47,7 @@ const WAYS: Record<string, (hosts: Hosts, path: string) => Promise<() => Promise
 };
 
 test.each(Object.entries(WAYS))(
-  "two-phase rules 2 and 9: after %s, recovery finishes the decisions that are left, and only reports other changes",
+  "after %s, recovery finishes the decisions that are left, and only reports other changes",
   async (_, save) => {
     const hosts = await Hosts.cluster(["n1"], { killable: ["n1"] });
     const warnings: string[] = [];
@@ -84,7 +84,7 @@ test.each(Object.entries(WAYS))(
   },
 );
 
-test("two-phase rule 9: after a rescue, a decision that may never have been committed is only finished if no participant has aborted it", async () => {
+test("after a rescue, a decision that may never have been committed is only finished if no participant has aborted it", async () => {
   const hosts = await Hosts.cluster(["n1"], { killable: ["n1"] });
   const warnings: string[] = [];
   const endpoints = [hosts.address("n1")];
@@ -113,7 +113,7 @@ test("two-phase rule 9: after a rescue, a decision that may never have been comm
   await expect.poll(() => listTwoPhase(client), LONG_TIMEOUT).toEqual([]);
 });
 
-test("two-phase rule 9: after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
+test("after the loss of a majority, recovery only reports a change whose decision is lost", async () => {
   const hosts = await Hosts.cluster(["n1", "n2", "n3"]);
   const [a, b] = [new FakeParticipant(), new FakeParticipant()];
   await hosts.member("n3").until(({ lastApplied }) => lastApplied > 0);

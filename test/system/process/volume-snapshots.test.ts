@@ -11,7 +11,7 @@ import { comeBack, Hosts } from "./hosts.ts";
 
 const LONG_TIMEOUT = { timeout: LONG_TIMEOUT_MS };
 
-test("store rule 77: clients refuse a cluster that was started from copies, and go on with higher tokens in a cluster from their backup", async () => {
+test("clients refuse a cluster that was started from copies, and go on with higher tokens in a cluster from their backup", async () => {
   const snapshots = await temporaryFolder();
   const hosts = await Hosts.cluster(MEMBER_IDS, { killable: MEMBER_IDS });
   const endpoints = MEMBER_IDS.map((id) => hosts.address(id));

@@ -1,4 +1,4 @@
-/** Tests store rule 338: an import into a table with a unique index succeeds, or refuses before its first write. */
+/** An import into a table with a unique index succeeds, or refuses before its first write. */
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -36,7 +36,7 @@ async function startStore() {
   return { address, client, data, member, run };
 }
 
-test("store rule 109: all commands show control characters in escaped form, and JSON keeps its value", async () => {
+test("all commands show control characters in escaped form, and JSON keeps its value", async () => {
   const { client, data, member, run } = await startStore();
   const queue = client.queue(EVIL);
   await queue.enqueue(EVIL, { id: EVIL });
@@ -97,7 +97,7 @@ test("store rule 109: all commands show control characters in escaped form, and 
   }
 });
 
-test("store rule 109: kv watch prints one line for each change, with tabs only between its fields", async () => {
+test("kv watch prints one line for each change, with tabs only between its fields", async () => {
   const watch = new Program("kv", "watch", "--endpoints", (await startStore()).address);
 
   const [, fields] = await watch.shows(/\tput\t([^]*z)\n/);
@@ -105,7 +105,7 @@ test("store rule 109: kv watch prints one line for each change, with tabs only b
   expect(fields).toBe(`${SHOWN}\t${SHOWN}`);
 });
 
-test("store rule 109: kv get prints the exact value to a pipe, and escapes it for a terminal", async () => {
+test("kv get prints the exact value to a pipe, and escapes it for a terminal", async () => {
   const { run } = await startStore();
   const { isTTY } = process.stdout;
   onTestFinished(() => void (process.stdout.isTTY = isTTY));
@@ -116,7 +116,7 @@ test("store rule 109: kv get prints the exact value to a pipe, and escapes it fo
   expect((await run("kv", "get", EVIL)).stdout).toBe(`${SHOWN.replace("\\n\\t", "\n\t")}\n`);
 });
 
-test("store rule 109: the colours of the command line work next to the same sequence in a name", async () => {
+test("the colours of the command line work next to the same sequence in a name", async () => {
   const { address, client } = await startStore();
   await client.queue("\u001b[1m").enqueue(1);
   vi.stubEnv("FORCE_COLOR", "1");
@@ -129,7 +129,7 @@ test("store rule 109: the colours of the command line work next to the same sequ
   expect(stdout).toContain("\n\\u001b[1m  no workers");
 });
 
-test("store rule 109: a message of a member is one line of its log", () => {
+test("a message of a member is one line of its log", () => {
   const lines: string[] = [];
 
   lineLogger("n1", (line) => lines.push(line)).warn(EVIL);

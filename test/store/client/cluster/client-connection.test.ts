@@ -11,7 +11,7 @@ import { ManualClock } from "../../../support/manual-clock.ts";
 const ATTEMPT_TIMEOUT_MS = 100;
 const ROUTE = { address: "n1:1", firstStepMs: ATTEMPT_TIMEOUT_MS, stepMs: ATTEMPT_TIMEOUT_MS };
 
-test("store rule 99: an attempt to connect is aborted if it makes no progress for attemptTimeoutMs", async () => {
+test("an attempt to connect is aborted if it makes no progress for attemptTimeoutMs", async () => {
   const clock = new ManualClock();
   const handlers: ConnectionHandler[] = [];
   const link: ClientLink = {
@@ -89,7 +89,7 @@ async function openConnection(clock: ManualClock): Promise<{
   return { connection, answers, lost, receive };
 }
 
-test("store rule 99: an answer counts if it has arrived in time, although the client was too busy to read it", async () => {
+test("an answer counts if it has arrived in time, although the client was too busy to read it", async () => {
   const clock = new ManualClock();
   const { connection, answers, lost, receive } = await openConnection(clock);
 
@@ -107,7 +107,7 @@ test("store rule 99: an answer counts if it has arrived in time, although the cl
   expect(clock.timers).toBe(0);
 });
 
-test("store rule 99: a request of 8 MiB has 8 more seconds, because it may be on its way for that long", async () => {
+test("a request of 8 MiB has 8 more seconds, because it may be on its way for that long", async () => {
   const clock = new ManualClock();
   const { connection, lost } = await openConnection(clock);
   const payload = new Uint8Array(8 * 1024 * 1024);
@@ -122,7 +122,7 @@ test("store rule 99: a request of 8 MiB has 8 more seconds, because it may be on
   expect(lost).toHaveLength(1);
 });
 
-test("store rule 99: a connection stays open while parts of a large answer arrive", async () => {
+test("a connection stays open while parts of a large answer arrive", async () => {
   const clock = new ManualClock();
   const { connection, lost } = await openConnection(clock);
 

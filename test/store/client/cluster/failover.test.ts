@@ -22,7 +22,7 @@ function countingLink({ cluster }: World, name: string) {
   return { link, counts };
 }
 
-test("store rule 96: a write succeeds within 100 ms of each kill of the leader, while clients watch, work and are registered @slow", async () => {
+test("a write succeeds within 100 ms of each kill of the leader, while clients watch, work and are registered @slow", async () => {
   const world = await World.start();
   const { cluster } = world;
   const { clock } = cluster;
@@ -56,7 +56,7 @@ test("store rule 96: a write succeeds within 100 ms of each kill of the leader, 
   await world.stop();
 });
 
-test("store rule 99: a write succeeds within 1.2 s after the host of the leader has died silently", async () => {
+test("a write succeeds within 1.2 s after the host of the leader has died silently", async () => {
   const world = await World.start();
   const { cluster } = world;
   const { clock } = cluster;
@@ -84,7 +84,7 @@ test("store rule 99: a write succeeds within 1.2 s after the host of the leader 
   await world.stop();
 });
 
-test("store rule 102: the pings of many waiting clients cause few rounds of heartbeats", async () => {
+test("the pings of many waiting clients cause few rounds of heartbeats", async () => {
   const world = await World.start();
   const { clock } = world.cluster;
   const leader = await world.cluster.leader();
@@ -119,7 +119,7 @@ test("a watch that continues after an index of another client waits until its me
   await world.stop();
 });
 
-test("store rule 103: a worker asks with pauses while a new leader cannot send jobs yet @slow", async () => {
+test("a worker asks with pauses while a new leader cannot send jobs yet @slow", async () => {
   let isSlow: (() => boolean) | undefined;
   const world = await World.start({ diskMs: () => (isSlow?.() === true ? 2000 : 0) });
   const { cluster } = world;
@@ -151,7 +151,7 @@ test("store rule 103: a worker asks with pauses while a new leader cannot send j
 test.each([
   ["disks need 3 s", { diskMs: 3000, lineMs: 0 }],
   ["members are 200 ms apart", { diskMs: 100, lineMs: 200 }],
-])("store rule 100: a client keeps its connection if %s", async (_, slow) => {
+])("a client keeps its connection if %s", async (_, slow) => {
   let delays = { diskMs: 0, lineMs: 0 };
   const timing = { electionTimeoutMs: 10_000, heartbeatIntervalMs: 1000 };
   const world = await World.start({
@@ -172,7 +172,7 @@ test.each([
   await world.stop();
 });
 
-test("store rule 101: a client with default settings works with members that need 1.4 s for a round trip", async () => {
+test("a client with default settings works with members that need 1.4 s for a round trip", async () => {
   let lineMs = 0;
   const timing = { electionTimeoutMs: 10_000, heartbeatIntervalMs: 1000 };
   const world = await World.start({ policy: () => [lineMs], timing });

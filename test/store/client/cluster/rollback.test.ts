@@ -38,7 +38,7 @@ describe.each([
   { name: "is behind the client", writes: 0, restarts: 0 },
   { name: "has grown past the client in the same term", writes: 60, restarts: 0 },
   { name: "has grown past the client in later terms", writes: 20, restarts: 3 },
-])("store rule 77: a cluster that was rolled back and $name", ({ writes, restarts }) => {
+])("a cluster that was rolled back and $name", ({ writes, restarts }) => {
   async function rollBack({ world, cluster, client, copies }: Awaited<ReturnType<typeof start>>) {
     const show = hide(world, client);
     await restart(cluster, copies);
@@ -136,7 +136,7 @@ test("a client of another state machine notices a rollback, although snapshots h
   await propose(early, 1);
 });
 
-describe("store rule 78: no rollback is reported", () => {
+describe("no rollback is reported", () => {
   test.each(["follower", "leader"])("at a %s that was cut off and lags", async (role) => {
     const { world, cluster, settle } = await start();
     await cluster.agreement();

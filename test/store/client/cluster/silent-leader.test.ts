@@ -54,7 +54,7 @@ async function setUp() {
   return { cluster, clock, leader, dials, connect, mute, unmute, freeze, timeOf };
 }
 
-test("store rule 140: a write takes effect once and within 200 ms after the leader has frozen @slow", async () => {
+test("a write takes effect once and within 200 ms after the leader has frozen @slow", async () => {
   const { clock, connect, freeze, timeOf, dials } = await setUp();
   const client = await connect();
 
@@ -65,7 +65,7 @@ test("store rule 140: a write takes effect once and within 200 ms after the lead
   expect(dials).toHaveLength(2);
 });
 
-test("store rule 140: a client behind a balancer asks there, also if it first meets the frozen leader", async () => {
+test("a client behind a balancer asks there, also if it first meets the frozen leader", async () => {
   const { cluster, leader, connect, freeze, timeOf } = await setUp();
   const turns = [leader, leader, ...cluster.followersOf(leader)].map(({ id }) => `${id}:1`);
   const balance = (to: string): string => (to === "balancer:1" ? (turns.shift() ?? "") : to);
@@ -76,7 +76,7 @@ test("store rule 140: a client behind a balancer asks there, also if it first me
   expect(await timeOf(client.put("key", 1))).toBeLessThan(400);
 });
 
-test("store rule 140: a client next to a member asks only that one", async () => {
+test("a client next to a member asks only that one", async () => {
   const { cluster, leader, connect, freeze, timeOf, dials } = await setUp();
   const [own = leader] = cluster.followersOf(leader);
   const client = await connect({ leaderAfter: (term, signal) => own.leaderAfter(term, signal) });
@@ -87,7 +87,7 @@ test("store rule 140: a client next to a member asks only that one", async () =>
   expect(dials).toHaveLength(1);
 });
 
-test("store rule 140: a client stays with a slow leader that was elected after it had connected", async () => {
+test("a client stays with a slow leader that was elected after it had connected", async () => {
   const { cluster, clock, leader, connect, mute, unmute, dials } = await setUp();
   const client = await connect();
   await clock.settle(leader.transferLeadership());
@@ -103,7 +103,7 @@ test("store rule 140: a client stays with a slow leader that was elected after i
   expect(dials).toHaveLength(1);
 });
 
-test("store rule 140: a client that only asks for the status stays with its member", async () => {
+test("a client that only asks for the status stays with its member", async () => {
   const { clock, leader, connect, freeze, unmute, dials } = await setUp();
   const client = await connect();
 
@@ -116,7 +116,7 @@ test("store rule 140: a client that only asks for the status stays with its memb
   expect(dials).toEqual([]);
 });
 
-test("store rule 141: a leader that is often slow causes few connections, and is watched again after a minute @slow", async () => {
+test("a leader that is often slow causes few connections, and is watched again after a minute @slow", async () => {
   const { clock, connect, mute, unmute, freeze, timeOf, dials } = await setUp();
   const client = await connect();
 
@@ -134,7 +134,7 @@ test("store rule 141: a leader that is often slow causes few connections, and is
   expect(await timeOf(client.put("key", 1))).toBeLessThan(200);
 });
 
-test("store rule 141: many clients of a slow leader do not connect at once @slow", async () => {
+test("many clients of a slow leader do not connect at once @slow", async () => {
   const { clock, connect, mute, unmute, dials } = await setUp();
   const clients = [];
   for (let count = 0; count < 200; count += 1) clients.push(await connect());

@@ -20,7 +20,7 @@ async function enqueue(world: World, client: Client, count: number): Promise<voi
   for (let n = 0; n < count; n += 1) await world.cluster.clock.settle(client.queue("q").enqueue(n));
 }
 
-test("store rule 36: jobs that were never sent to a killed worker run elsewhere at once, and lose no attempt (temporal#1058) @slow", async () => {
+test("jobs that were never sent to a killed worker run elsewhere at once, and lose no attempt (temporal#1058) @slow", async () => {
   const world = await World.start();
   const { clock } = world.cluster;
   const [healthy, killed] = [world.client("n1"), world.client("n2")];
@@ -37,7 +37,7 @@ test("store rule 36: jobs that were never sent to a killed worker run elsewhere 
   await world.stop();
 });
 
-test("store rules 36 and 37: after 16 s without a majority, results count, and new jobs lose no attempt @slow", async () => {
+test("after 16 s without a majority, results count, and new jobs lose no attempt @slow", async () => {
   const world = await World.start();
   const { cluster } = world;
   const { clock } = cluster;
@@ -65,7 +65,7 @@ test("store rules 36 and 37: after 16 s without a majority, results count, and n
   await world.stop();
 });
 
-test("store rule 36: the leader takes back only the claims that it has not sent, and sends them no more", async () => {
+test("the leader takes back only the claims that it has not sent, and sends them no more", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("sent");
@@ -83,7 +83,7 @@ test("store rule 36: the leader takes back only the claims that it has not sent,
   ]);
 });
 
-test("store rule 36: a new term wakes the query of a worker whose jobs were withheld", async () => {
+test("a new term wakes the query of a worker whose jobs were withheld", async () => {
   const store = new QueueStore();
   const { machine } = store.store;
   const worker = await store.worker();
@@ -97,7 +97,7 @@ test("store rule 36: a new term wakes the query of a worker whose jobs were with
   expect(isWoken).toBe(true);
 });
 
-test("store rule 36: a worker that was away gets jobs again when it asks for them", async () => {
+test("a worker that was away gets jobs again when it asks for them", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a");
@@ -111,7 +111,7 @@ test("store rule 36: a worker that was away gets jobs again when it asks for the
   expect(await asked).toEqual(["a"]);
 });
 
-test("store rule 36: only the leader sends claims, and it takes back none of an earlier term", async () => {
+test("only the leader sends claims, and it takes back none of an earlier term", async () => {
   const store = new QueueStore();
   const { machine } = store.store;
   const worker = await store.worker();
@@ -126,7 +126,7 @@ test("store rule 36: only the leader sends claims, and it takes back none of an 
   expect(commandsDue(store)).toMatchObject([{ workers: [{ awayAfter: 1 }] }]);
 });
 
-test("store rule 37: a handler that ends after the lease was given up counts as done, unless it has looked at its signal", async () => {
+test("a handler that ends after the lease was given up counts as done, unless it has looked at its signal", async () => {
   const world = new WorkerWorld();
   const { clock, members } = world;
   await world.configure({ maxAttempts: 1 });
@@ -148,7 +148,7 @@ test("store rule 37: a handler that ends after the lease was given up counts as 
   world.end();
 });
 
-test("store rule 37: a lease that was given up ends when the cluster is back, so that its lock is free at once", async () => {
+test("a lease that was given up ends when the cluster is back, so that its lock is free at once", async () => {
   const world = new WorkerWorld();
   const { clock, members } = world;
   const [first, second] = [new TestClient(members), new TestClient(members)];

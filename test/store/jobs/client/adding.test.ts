@@ -26,7 +26,7 @@ beforeEach(async () => {
 
 afterEach(() => world.stop());
 
-test("store rule 52: configure changes only what it is given, and null selects the default", async () => {
+test("configure changes only what it is given, and null selects the default", async () => {
   await settle(queue.configure({ maxAttempts: 10, maxRunning: 20, backoff: { maxMs: 5_000 } }));
   await settle(queue.configure({ attemptTimeoutMs: 60_000, backoff: { baseMs: 7 } }));
   expect(await settle(client.listQueues())).toMatchObject([
@@ -47,7 +47,7 @@ test("store rule 52: configure changes only what it is given, and null selects t
   expect(await settle(client.listQueues())).toMatchObject([{ backoff: { maxMs: 2 * HOUR } }]);
 });
 
-test("store rule 128: configure sets the limits for waiting jobs and dead letters together with other settings", async () => {
+test("configure sets the limits for waiting jobs and dead letters together with other settings", async () => {
   await settle(queue.configure({ maxWaiting: 1, maxDeadLetters: 7, maxAttempts: 2 }));
   await settle(queue.configure({ maxRunning: 3 }));
   await settle(queue.enqueue(1));
@@ -58,7 +58,7 @@ test("store rule 128: configure sets the limits for waiting jobs and dead letter
   ]);
 });
 
-test("store rule 52: a cron job keeps the settings that it is not given, except for its own limit against overlap @slow", async () => {
+test("a cron job keeps the settings that it is not given, except for its own limit against overlap @slow", async () => {
   const declare = async (overlap: "skip" | "allow"): Promise<unknown> => {
     void world.client("n2").cron("report", "0 0 1 1 *", () => undefined, { overlap });
     await pass();
@@ -88,7 +88,7 @@ const failOld = (job: Job): unknown => job.data === "old" && Promise.reject(new 
 const sleep = (durationMs: number): Promise<void> =>
   new Promise((resolve) => world.cluster.clock.setTimer(durationMs, resolve));
 
-test("store rule 55: jobs with the same id have different idempotency keys, also in the queues of a topic @slow", async () => {
+test("jobs with the same id have different idempotency keys, also in the queues of a topic @slow", async () => {
   const lists = [record(() => sleep(500)), record(undefined, "r")];
   for (const name of ["q", "r"]) await settle(client.topic("t").subscribe(name));
   await settle(client.topic("t").publish(1, { id: "customer-12" }));
@@ -101,7 +101,7 @@ test("store rule 55: jobs with the same id have different idempotency keys, also
   expect(lists[0]?.[0]?.idempotencyKey).toMatch(/^\w{8}-\w{4}-4\w{3}-8\w{3}-\w{12}$/);
 });
 
-test("store rule 55: a job keeps its idempotency key in all attempts and after redrive @slow", async () => {
+test("a job keeps its idempotency key in all attempts and after redrive @slow", async () => {
   const attempts = record(failOld);
   await settle(queue.enqueue("old", { id: "a", maxAttempts: 2 }));
   await pass(5_000);
@@ -111,7 +111,7 @@ test("store rule 55: a job keeps its idempotency key in all attempts and after r
   expect([attempts.length, keysOf(attempts)]).toEqual([4, 1]);
 });
 
-test("store rule 55: each step of each workflow has its own idempotency key, which its undo gets, too", async () => {
+test("each step of each workflow has its own idempotency key, which its undo gets, too", async () => {
   const [ran, undone]: [string[], string[]] = [[], []];
   const steps = workflow(async (_, flow) => {
     for (const name of ["flight", "hotel"]) {
@@ -133,7 +133,7 @@ test("store rule 55: each step of each workflow has its own idempotency key, whi
   expect(undone.toSorted()).toEqual(ran.toSorted());
 });
 
-test("store rule 56: the attempts, the back-off and the time limit of a job replace those of its queue @slow", async () => {
+test("the attempts, the back-off and the time limit of a job replace those of its queue @slow", async () => {
   await settle(queue.configure({ backoff: { baseMs: 10, maxMs: 10 } }));
   const attempts = record(({ signal }) => once(signal, "abort"));
   const limits = { maxAttempts: 2, backoff: { baseMs: 10_000 }, attemptTimeoutMs: 100 };
@@ -145,7 +145,7 @@ test("store rule 56: the attempts, the back-off and the time limit of a job repl
   expect(await settle(queue.status())).toMatchObject({ dead: 1 });
 });
 
-test("store rule 57: reschedule changes only the time of a job that has not started", async () => {
+test("reschedule changes only the time of a job that has not started", async () => {
   const attempts = record(() => sleep(2_000));
   await settle(queue.enqueue("a", { id: "a", delayMs: HOUR }));
   await settle(queue.enqueue("b", { id: "b", delayMs: 500 }));
@@ -219,7 +219,7 @@ test.each([
   [101, 1],
   [11, 16_000],
 ])(
-  "store rule 51: a transaction with %i messages of %i characters for 100 queues is refused @slow",
+  "a transaction with %i messages of %i characters for 100 queues is refused @slow",
   async (count, length) => {
     const topic = client.topic("t");
     await settle(Promise.all(Array.from({ length: 100 }, (_, at) => topic.subscribe(`q${at}`))));

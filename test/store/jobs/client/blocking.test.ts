@@ -18,7 +18,7 @@ function idsUpTo(count: number): readonly string[] {
 }
 
 test.each([2_000, 4_900])(
-  "store rule 35: 30 handlers that each block for %i ms run once (bullmq#1028)",
+  "30 handlers that each block for %i ms run once (bullmq#1028)",
   async (blockMs) => {
     const workers = start();
     await workers.enqueue(...idsUpTo(30));
@@ -33,7 +33,7 @@ test.each([2_000, 4_900])(
   },
 );
 
-test("store rule 35: the timeoutMs of a job starts with its handler, and not while it waits for other handlers", async () => {
+test("the timeoutMs of a job starts with its handler, and not while it waits for other handlers", async () => {
   const workers = start();
   const { clock } = workers;
   await workers.configure({ timeoutMs: 1_000, maxAttempts: 1 });
@@ -46,7 +46,7 @@ test("store rule 35: the timeoutMs of a job starts with its handler, and not whi
   expect(await workers.counts()).toEqual({ finished: 5 });
 });
 
-test("store rule 35: a worker that stops returns the jobs whose handlers have not started", async () => {
+test("a worker that stops returns the jobs whose handlers have not started", async () => {
   const workers = start();
   await workers.enqueue(...idsUpTo(3));
   const worker = workers.work(() => {
@@ -58,7 +58,7 @@ test("store rule 35: a worker that stops returns the jobs whose handlers have no
 });
 
 test.each(["call", "lock", "watch"] as const)(
-  "store rule 35: a client keeps its lease if ten pieces of code wait for a %s, and then block for 2 s each",
+  "a client keeps its lease if ten pieces of code wait for a %s, and then block for 2 s each",
   async (kind) => {
     const members = await World.start();
     const { clock } = members.cluster;
@@ -82,7 +82,7 @@ test.each(["call", "lock", "watch"] as const)(
   },
 );
 
-test("store rule 35: the default time limit of a transaction leaves out the time in which other handlers block @slow", async () => {
+test("the default time limit of a transaction leaves out the time in which other handlers block @slow", async () => {
   const members = await World.start();
   const { clock } = members.cluster;
   const client = members.client("n1");

@@ -12,7 +12,7 @@ function gate(): readonly [Promise<void>, () => void] {
 }
 
 test.each(["cancel", "delete"] as const)(
-  "store rule 38: %s aborts the signal of a running job, and its key waits for the handler (bull#114)",
+  "%s aborts the signal of a running job, and its key waits for the handler (bull#114)",
   async (method) => {
     await using db = await testCluster({ handlerWaitMs: 0 });
     const queue = db.queue<string>("q");
@@ -42,7 +42,7 @@ test.each(["cancel", "delete"] as const)(
   },
 );
 
-test("store rule 38: the key of a cancelled job is free after graceMs, even if its handler never ends", async () => {
+test("the key of a cancelled job is free after graceMs, even if its handler never ends", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   void queue.work(({ id }) => id !== "a" || new Promise(() => undefined), { graceMs: 3_000 });
@@ -57,7 +57,7 @@ test("store rule 38: the key of a cancelled job is free after graceMs, even if i
   expect(await queue.status()).toMatchObject({ running: 0, finished: 1 });
 });
 
-test("store rule 39: cancel removes a waiting job, and returns false if no job has the id", async () => {
+test("cancel removes a waiting job, and returns false if no job has the id", async () => {
   await using db = await testCluster();
   const queue = db.queue("q");
   await queue.enqueue(0, { id: "a", delayMs: 1_000 });
@@ -66,7 +66,7 @@ test("store rule 39: cancel removes a waiting job, and returns false if no job h
   expect(await queue.status()).toMatchObject({ delayed: 0, waiting: 0 });
 });
 
-test("store rule 39: a cancelled workflow starts no further step, and is undone after its step has ended @slow", async () => {
+test("a cancelled workflow starts no further step, and is undone after its step has ended @slow", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   const [opened, open] = gate();
@@ -89,7 +89,7 @@ test("store rule 39: a cancelled workflow starts no further step, and is undone 
   expect(await queue.status()).toMatchObject({ undone: 1, running: 0 });
 });
 
-test("store rule 38: undo does not overtake a step that has timed out", async () => {
+test("undo does not overtake a step that has timed out", async () => {
   const world = new WorkerWorld();
   await world.configure({ timeoutMs: 1_000, maxAttempts: 1 });
   let isBooked = false;

@@ -139,7 +139,7 @@ describe("children", () => {
     expect((await kids.list({ group: "acme", state: "done" })).jobs).toHaveLength(9);
   });
 
-  test("store rule 291: a child is added once, although its parent wakes often and the leader dies @slow", async () => {
+  test("a child is added once, although its parent wakes often and the leader dies @slow", async () => {
     const squares = defineQueue<number, number>("kids");
     await start(async (flow) => {
       const child = flow.child("square", squares, 7, { priority: "high" });
@@ -165,7 +165,7 @@ describe("children", () => {
     expect((await kids.get(child.id ?? ""))?.parent).toEqual({ queue: "parents", id: "a" });
   });
 
-  test("store rule 291: a parent gets a result that the queue of its child has forgotten", async () => {
+  test("a parent gets a result that the queue of its child has forgotten", async () => {
     await kids.configure({ keep: { jobs: 0 } });
     await start((flow) => flow.child("kid", "kids", 1, { id: "c" }));
     await parents.pause();
@@ -176,7 +176,7 @@ describe("children", () => {
     expect(await parent()).toMatchObject({ state: "done", result: new Date(5) });
   });
 
-  test("store rule 291: a child that ends while a step of its parent runs is noticed (aikirun/aiki#174)", async () => {
+  test("a child that ends while a step of its parent runs is noticed (aikirun/aiki#174)", async () => {
     const { opened, open } = gate();
     await work(() => "early");
     await start(async (flow) => {
@@ -192,7 +192,7 @@ describe("children", () => {
     [500, "child"],
     [1500, "limit"],
   ])(
-    "store rule 291: if a child takes %i of 1,000 ms, a late worker lets the %s win",
+    "if a child takes %i of 1,000 ms, a late worker lets the %s win",
     async (delayMs, result) => {
       await work(() => "child");
       await start((flow) =>
@@ -208,7 +208,7 @@ describe("children", () => {
     },
   );
 
-  test("store rule 291: a parent that is a dead letter keeps the result of its child (temporalio/temporal#10639)", async () => {
+  test("a parent that is a dead letter keeps the result of its child (temporalio/temporal#10639)", async () => {
     let hasBug = true;
     await start(async (flow) => {
       const child = flow.child("kid", "kids", 1);
@@ -223,7 +223,7 @@ describe("children", () => {
     expect(await parent()).toMatchObject({ state: "done", result: "late" });
   });
 
-  test("store rule 291: a child without a valid result rejects with RAFT_NO_RESULT", async () => {
+  test("a child without a valid result rejects with RAFT_NO_RESULT", async () => {
     await work(() => new Map());
     await start((flow) => flow.child("kid", "kids", 1).catch(codeOf));
     expect((await parent())?.result).toBe("RAFT_NO_RESULT");
@@ -235,7 +235,7 @@ describe("children", () => {
     ["deleted", "empty (aikirun/aiki#174)", () => kids.empty()],
     ["deleted", "destroy", () => kids.destroy()],
     ["undone: no", "flow.fail", () => work(workflow((_, flow) => flow.fail("no")))],
-  ])("store rule 292: a child that is %s by %s undoes its parent", async (fate, _, end) => {
+  ])("a child that is %s by %s undoes its parent", async (fate, _, end) => {
     await start(async (flow) => {
       await book(flow, "first");
       await flow.child("kid", "kids", 1, { id: "c", undo: (_step, result) => log.push(result) });
@@ -246,7 +246,7 @@ describe("children", () => {
     expect(log).toEqual([undefined, "undo first"]);
   });
 
-  test("store rule 292: a parent shows why its child is dead, and goes on after redrive (taskforcesh/bullmq#3362, temporalio/temporal#725)", async () => {
+  test("a parent shows why its child is dead, and goes on after redrive (taskforcesh/bullmq#3362, temporalio/temporal#725)", async () => {
     await work((job) => (log.push(1) === 1 ? job.deadLetter("no address") : "sent"));
     await start((flow) => flow.child("mail", "kids", 1));
     const error = 'the child "mail" is a dead letter: no address';
@@ -259,7 +259,7 @@ describe("children", () => {
     expect(await parent()).toMatchObject({ state: "done", result: "sent" });
   });
 
-  test("store rule 292: the history of a parent has no copy of the error of a dead child", async () => {
+  test("the history of a parent has no copy of the error of a dead child", async () => {
     await work((job) => job.deadLetter("no address"));
     await start((flow) => Promise.race([flow.child("mail", "kids", 1), flow.sleep("limit", 100)]));
     const error = expect.stringContaining("no address");
@@ -268,7 +268,7 @@ describe("children", () => {
     expect((await parent())?.steps?.[0]?.error).toBeUndefined();
   });
 
-  test("store rule 292: a parent keeps showing a dead child if another one is redriven", async () => {
+  test("a parent keeps showing a dead child if another one is redriven", async () => {
     await work((job) => (log.push(1) <= 2 ? job.deadLetter("no") : "sent"));
     await start((flow) => Promise.all(["b", "c"].map((id) => flow.child(id, "kids", 1, { id }))));
     await kids.redrive({ id: "b" });
@@ -279,7 +279,7 @@ describe("children", () => {
     ["deleteDeadLetters (taskforcesh/bullmq#800, #1752)", () => kids.deleteDeadLetters()],
     ["delete", () => kids.delete("c")],
     ["cancel", () => kids.cancel("c")],
-  ])("store rule 292: a parent can catch the end of a dead child by %s", async (_, end) => {
+  ])("a parent can catch the end of a dead child by %s", async (_, end) => {
     await work((job) => job.deadLetter("no"));
     await start((flow) => flow.child("kid", "kids", 1, { id: "c" }).catch(codeOf));
     await end();
@@ -287,7 +287,7 @@ describe("children", () => {
     expect(await parent()).toMatchObject({ state: "done", result, error: undefined });
   });
 
-  test("store rule 293: a cancelled parent waits for its children, also restarted and dead ones (temporalio/temporal#364) @slow", async () => {
+  test("a cancelled parent waits for its children, also restarted and dead ones (temporalio/temporal#364) @slow", async () => {
     const { opened, open } = gate();
     await work(
       workflow(async (data: string, flow) => {
@@ -313,7 +313,7 @@ describe("children", () => {
     expect(await kids.status()).toMatchObject({ waiting: 0, delayed: 0, dead: 0 });
   });
 
-  test("store rule 228: a parent that is undone logs one warning, and its cancelled children log none", async () => {
+  test("a parent that is undone logs one warning, and its cancelled children log none", async () => {
     await work(workflow((_, flow) => flow.receive("never")));
     await start(async (flow) => {
       for (const data of [1, 2, 3]) void flow.child("kid", "kids", data);
@@ -324,21 +324,21 @@ describe("children", () => {
     expect(warnings).toEqual([expect.stringContaining('"parents" was undone: no')]);
   });
 
-  test("store rule 293: the failure of one child cancels the others", async () => {
+  test("the failure of one child cancels the others", async () => {
     await work(workflow((data, flow) => (data === 1 ? flow.fail("no") : flow.receive("never"))));
     await start((flow) => Promise.all([1, 2, 3].map((data) => flow.child("kid", "kids", data))));
     expect((await parent())?.state).toBe("undone");
     expect(await kids.status()).toMatchObject({ waiting: 0, delayed: 0, running: 0 });
   });
 
-  test("store rule 293: a child starts and goes on although its parent returns at once (PostHog/posthog#38487)", async () => {
+  test("a child starts and goes on although its parent returns at once (PostHog/posthog#38487)", async () => {
     await start((flow) => void flow.child("kid", "kids", 1, { id: "c" }));
     expect(await parent()).toMatchObject({ state: "done", steps: [{ state: "detached" }] });
     await work(() => "alone");
     expect(await kids.result("c")).toBe("alone");
   });
 
-  test("store rule 294: a full queue delays the children, and keeps their order @slow", async () => {
+  test("a full queue delays the children, and keeps their order @slow", async () => {
     await kids.configure({ maxWaiting: 2 });
     const all = [1, 2, 3, 4, 5, 6, 7];
     await start((flow) =>
@@ -355,7 +355,7 @@ describe("children", () => {
     expect(log).toEqual(all);
   });
 
-  test("store rule 294: the journal does not grow while a queue stays full, and the parent tries once a minute @slow", async () => {
+  test("the journal does not grow while a queue stays full, and the parent tries once a minute @slow", async () => {
     const sizeOfJournal = async () => {
       const query = { type: "job", queue: "parents", id: "a" } as const;
       return (await partsOf(db).leases.calls.ask(query)).answer.job?.journal?.length;
@@ -374,7 +374,7 @@ describe("children", () => {
     expect((await parent(60_000))?.result).toBe("in");
   });
 
-  test("store rule 294: a queue that stays full does not hold back the children of another one @slow", async () => {
+  test("a queue that stays full does not hold back the children of another one @slow", async () => {
     const others = db.queue("others");
     for (const queue of [kids, others]) {
       await queue.configure({ maxWaiting: 1 });
@@ -389,7 +389,7 @@ describe("children", () => {
     expect(log).toHaveLength(2);
   });
 
-  test("store rule 294: children that need several records keep their order in a full queue @slow", async () => {
+  test("children that need several records keep their order in a full queue @slow", async () => {
     await kids.configure({ maxWaiting: 8 });
     await work((job) => log.push(Number(job.data)));
     const all = Array.from({ length: 40 }, (_, at) => at);
@@ -399,19 +399,19 @@ describe("children", () => {
     expect([(await parent(5000))?.state, log]).toEqual(["done", all]);
   });
 
-  test("store rule 294: a worker warns if a parent ends without hearing that its child was refused", async () => {
+  test("a worker warns if a parent ends without hearing that its child was refused", async () => {
     await kids.enqueue(1, { id: "c" });
     await start((flow) => void flow.child("kid", "kids", 1, { id: "c" }));
     expect(warnings).toEqual([expect.stringMatching(/its child "kid" has failed: .*the id "c"/)]);
   });
 
-  test("store rule 294: a parent that has returned shows the child that waits for room", async () => {
+  test("a parent that has returned shows the child that waits for room", async () => {
     await kids.configure({ maxWaiting: 1 });
     await start((flow) => ["first", "second"].forEach((name) => void flow.child(name, "kids", 1)));
     expect((await parent())?.waitingFor).toMatchObject([{ kind: "child", name: "second" }]);
   });
 
-  test("store rule 294: parents that fill their own queue still get their children @slow", async () => {
+  test("parents that fill their own queue still get their children @slow", async () => {
     await kids.configure({ maxWaiting: 2 });
     await kids.enqueueMany([{ data: 1 }, { data: 1 }]);
     await kids.configure({ maxWaiting: 1 });
@@ -425,7 +425,7 @@ describe("children", () => {
     expect(await kids.status()).toMatchObject({ finished: 14, delayed: 0 });
   });
 
-  test("store rule 294: a parent that fills its own queue gets its child although another child waits elsewhere", async () => {
+  test("a parent that fills its own queue gets its child although another child waits elsewhere", async () => {
     await parents.configure({ maxWaiting: 1 });
     await start(async (flow, data) => {
       if (data === 0) return flow.receive("never");
@@ -437,7 +437,7 @@ describe("children", () => {
     expect((await parent(1000))?.result).toBe("own");
   });
 
-  test("store rule 294: a parent that restarts leaves at most one child too many in its own queue", async () => {
+  test("a parent that restarts leaves at most one child too many in its own queue", async () => {
     await parents.configure({ maxWaiting: 2 });
     await start((flow, round) => {
       void flow.child("kid", "parents", 0, { delayMs: 60_000 });
@@ -450,7 +450,7 @@ describe("children", () => {
     ["waits (microsoft/duroxide#40)", async () => undefined],
     ["has finished (temporalio/sdk-php#113)", () => work(() => 1)],
   ])(
-    "store rule 294: a child is refused if its id belongs to a job that %s",
+    "a child is refused if its id belongs to a job that %s",
     async (_, prepare) => {
       await kids.enqueue(1, { id: "c" });
       await prepare();
@@ -465,13 +465,13 @@ describe("children", () => {
     },
   );
 
-  test("store rule 294: a child is refused if its parent or an ancestor holds its key", async () => {
+  test("a child is refused if its parent or an ancestor holds its key", async () => {
     await work(workflow((_, flow) => blocked(flow)));
     await start((flow) => Promise.all([blocked(flow), flow.child("kid", "kids", 1, { key: "k" })]));
     expect((await parent())?.result).toEqual(["RAFT_INVALID_COMMAND", "RAFT_INVALID_COMMAND"]);
   });
 
-  test("store rule 294: an endless recursion ends at 100 ancestors @slow", async () => {
+  test("an endless recursion ends at 100 ancestors @slow", async () => {
     await start((flow, depth) => flow.child("kid", "parents", depth + 1).catch(() => depth));
     expect((await parent())?.result).toBe(101);
   });
@@ -492,7 +492,7 @@ describe("children", () => {
     expect((await parent())?.result).toEqual(["RAFT_TOO_LARGE", ...invalid]);
   });
 
-  test("store rule 291: a parent of many children wakes for several results at once, and at once for the last one @slow", async () => {
+  test("a parent of many children wakes for several results at once, and at once for the last one @slow", async () => {
     await work(() => undefined);
     await start((flow) => {
       log.push("replay");
@@ -518,7 +518,7 @@ describe("children", () => {
 });
 
 describe("restarts", () => {
-  test("store rule 295: each round has new data, an empty journal and new keys, and the job keeps its id and its key", async () => {
+  test("each round has new data, an empty journal and new keys, and the job keeps its id and its key", async () => {
     await start(async (flow, month) => {
       await flow.step("charge", (s) => log.push(s.idempotencyKey));
       await flow.sleep("month", 1000);
@@ -532,7 +532,7 @@ describe("restarts", () => {
     expect([await result, new Set(log).size]).toEqual(["over", 4]);
   });
 
-  test("store rule 295: a repeated enqueue is compared with the first data, also after the end", async () => {
+  test("a repeated enqueue is compared with the first data, also after the end", async () => {
     await start((flow, round) => (round < 3 ? flow.restart(round + 1) : flow.receive("end")));
     for (const _ of ["waits", "has ended"]) {
       expect(await parents.enqueue(1, { id: "a" })).toMatchObject({ status: "exists" });
@@ -544,7 +544,7 @@ describe("restarts", () => {
     }
   });
 
-  test("store rule 295: signals that keep coming all arrive, and delay no restart (temporalio/temporal#1289, dapr/dotnet-sdk#1717, temporalio/sdk-java#1538) @slow", async () => {
+  test("signals that keep coming all arrive, and delay no restart (temporalio/temporal#1289, dapr/dotnet-sdk#1717, temporalio/sdk-java#1538) @slow", async () => {
     await start(async (flow, round) => {
       const signal = await flow.receive("n");
       await flow.step("note", () => log.push(signal));
@@ -558,7 +558,7 @@ describe("restarts", () => {
     expect([(await parent())?.round, log]).toEqual([41, all]);
   });
 
-  test("store rule 295: a restart keeps a signal that was recorded together with the last result of the round", async () => {
+  test("a restart keeps a signal that was recorded together with the last result of the round", async () => {
     await start(async (flow, round) => {
       if (round === 2) return flow.receive("n");
       await flow.sleep("rest", 100);
@@ -571,7 +571,7 @@ describe("restarts", () => {
     expect(await parent()).toMatchObject({ state: "done", result: "kept" });
   });
 
-  test("store rule 295: the children of each round have their own ids, and earlier ones tell no later round (microsoft/duroxide#32)", async () => {
+  test("the children of each round have their own ids, and earlier ones tell no later round (microsoft/duroxide#32)", async () => {
     await start((flow, round) => {
       const child = flow.child("kid", "kids", round, { delayMs: 100 * round });
       return round < 3 ? flow.restart(round + 1) : child;
@@ -580,7 +580,7 @@ describe("restarts", () => {
     expect([(await parent(1000))?.result, log]).toEqual([3, [1, 2, 3]]);
   });
 
-  test("store rule 295: a child is refused if one of an earlier round still has its id (dapr/dapr#10400)", async () => {
+  test("a child is refused if one of an earlier round still has its id (dapr/dapr#10400)", async () => {
     await start((flow, round) => {
       const child = flow.child("kid", "kids", 1, { id: "c" }).catch(codeOf);
       return round === 1 ? flow.restart(2) : child;
@@ -588,7 +588,7 @@ describe("restarts", () => {
     expect((await parent())?.result).toBe("RAFT_ID_IN_USE");
   });
 
-  test("store rule 295: a new round does not show the dead child of an earlier one", async () => {
+  test("a new round does not show the dead child of an earlier one", async () => {
     await work((job) => job.deadLetter("no address"));
     await start(async (flow, round) => {
       if (round === 2) return flow.receive("never");
@@ -599,13 +599,13 @@ describe("restarts", () => {
     expect(await parent(200)).toMatchObject({ round: 2, error: undefined });
   });
 
-  test("store rule 295: a parent gets the result of the last round of its child (durable-workflow/workflow#248)", async () => {
+  test("a parent gets the result of the last round of its child (durable-workflow/workflow#248)", async () => {
     await work(workflow((round: number, flow) => (round < 3 ? flow.restart(round + 1) : round)));
     await start((flow) => flow.child("kid", "kids", 1));
     expect((await parent())?.result).toBe(3);
   });
 
-  test("store rule 295: a cancel just before a restart undoes only that round, and no round follows (temporalio/temporal#3241)", async () => {
+  test("a cancel just before a restart undoes only that round, and no round follows (temporalio/temporal#3241)", async () => {
     await start(async (flow, round) => {
       await book(flow, `round ${round}`);
       if (round === 2) void flow.step("cancel", () => parents.cancel("a").then(() => undefined));
@@ -615,7 +615,7 @@ describe("restarts", () => {
     expect(log).toEqual(["undo round 2"]);
   });
 
-  test("store rule 295: a workflow between two rounds counts as started", async () => {
+  test("a workflow between two rounds counts as started", async () => {
     await start(async (flow) => {
       await flow.step("pause", () => parents.pause().then(() => undefined));
       return flow.restart(2);
@@ -656,7 +656,7 @@ describe("restarts", () => {
     expect(await queue.get("a")).toMatchObject({ state: "dead", data: "abc", round: 2 });
   });
 
-  test("store rule 296: a worker warns once of a journal with many bytes @slow", async () => {
+  test("a worker warns once of a journal with many bytes @slow", async () => {
     await start(async (flow) => {
       await Promise.all(
         Array.from({ length: 17 }, () => flow.step("large", () => "x".repeat(250_000))),
@@ -667,7 +667,7 @@ describe("restarts", () => {
     expect(warnings).toEqual([expect.stringMatching(/"a" replays \d+ entries.*flow\.restart/)]);
   });
 
-  test("store rule 296: a worker warns of 3,000 entries, and a restart leaves nothing of them to replay @slow", async () => {
+  test("a worker warns of 3,000 entries, and a restart leaves nothing of them to replay @slow", async () => {
     let calls = 0;
     await start(async (flow, round) => {
       const count = round === 1 ? 3000 : 1;

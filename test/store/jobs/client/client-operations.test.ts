@@ -113,7 +113,7 @@ test("jobs without an id get rising ones, even if the clock goes back, and those
   expect(new JobIds({ clock, random }).next()).not.toBe(others.next());
 });
 
-test("store rule 55: two clients give different nonces to the same job, so that a restored backup repeats no key", () => {
+test("two clients give different nonces to the same job, so that a restored backup repeats no key", () => {
   const sources = { clock: new ManualClock(), random: seededRandom(1) };
   const nonceOf = (id?: string) => jobOperation(enqueue({ id }), new JobIds(sources)).nonce;
   expect(nonceOf("a")).not.toBe(nonceOf("a"));

@@ -283,7 +283,7 @@ test("a cron job with everyMs runs at the multiples of its interval", async () =
   expect(service.runs).toEqual(["00:02 #1", "00:04 #1"]);
 });
 
-test("store rule 37: an occurrence that ends during a long outage does not run again", async () => {
+test("an occurrence that ends during a long outage does not run again", async () => {
   const service = await start();
   const { clock, world } = service;
   const db = service.instance();
@@ -303,7 +303,7 @@ test("store rule 37: an occurrence that ends during a long outage does not run a
   expect(await clock.settle(db.queue("cron/report").status())).toMatchObject({ finished: 1 });
 });
 
-test("store rule 80: an interval with a time zone is refused, because the zone would have no effect", async () => {
+test("an interval with a time zone is refused, because the zone would have no effect", async () => {
   const service = await start();
   const db = service.instance();
   const [everyMs, timeZone] = [86_400_000, "Asia/Tokyo"];

@@ -33,7 +33,7 @@ function pay(tx: JobWrites, amount: number): void {
   tx.increment("calls");
 }
 
-test("store rule 163: each command takes effect once with the writes and the end of its job, while leaders are killed @slow", async () => {
+test("each command takes effect once with the writes and the end of its job, while leaders are killed @slow", async () => {
   await using db = await testCluster({ modules: [billing] });
   const queue = db.queue<number>("payments");
   void queue.work((job, tx) => (pay(tx, job.data), "paid"), { concurrency: 10 });
@@ -47,7 +47,7 @@ test("store rule 163: each command takes effect once with the writes and the end
   expect(await effectsIn(db)).toEqual([305, 61, 61]);
 });
 
-test("store rule 163: a conflict runs the command again, and not the handler @slow", async () => {
+test("a conflict runs the command again, and not the handler @slow", async () => {
   await using db = await testCluster({ modules: [billing] });
   const queue = db.queue<number>("payments");
   let handled = 0;
@@ -65,7 +65,7 @@ test("store rule 163: a conflict runs the command again, and not the handler @sl
   expect(await effectsIn(db)).toEqual([105, 1, 1]);
 });
 
-test("store rule 163: the command has no effect if its attempt no longer holds the job", async () => {
+test("the command has no effect if its attempt no longer holds the job", async () => {
   await using db = await testCluster({ modules: [billing] });
   const queue = db.queue<number>("payments");
   runs = 0;
@@ -85,7 +85,7 @@ test("store rule 163: the command has no effect if its attempt no longer holds t
 
 const unknown = defineModule("unknown", { commands: { run: () => undefined } });
 
-test("store rule 163: a job whose command no instance has is parked, and runs after the deployment @slow", async () => {
+test("a job whose command no instance has is parked, and runs after the deployment @slow", async () => {
   await using db = await testCluster({ modules: [billing] });
   const queue = db.queue("payments");
   void queue.work((_, tx) => (tx.use(unknown).run(), tx.increment("calls")));
@@ -114,7 +114,7 @@ test.each<[string, (tx: JobWrites) => void, RegExp]>([
     },
     /too late/,
   ],
-])("store rule 163: the attempt fails without any effect if %s", async (_, handle, reason) => {
+])("the attempt fails without any effect if %s", async (_, handle, reason) => {
   await using db = await testCluster({ modules: [billing] });
   const queue = db.queue("payments");
   void queue.work((__, tx) => handle(tx));

@@ -18,7 +18,7 @@ function sendMail(message: string): never {
   throw new Error(message);
 }
 
-test("store rule 129: a dead letter is logged, and keeps its stack and its last five failures", async () => {
+test("a dead letter is logged, and keeps its stack and its last five failures", async () => {
   const { db, queue, lines } = await start();
   await queue.enqueue(null, { id: "a", maxAttempts: 7 });
   const times: number[] = [];
@@ -37,7 +37,7 @@ test("store rule 129: a dead letter is logged, and keeps its stack and its last 
   );
 });
 
-test("store rule 129: a worker logs one failed attempt in ten seconds, and counts the others @slow", async () => {
+test("a worker logs one failed attempt in ten seconds, and counts the others @slow", async () => {
   const { db, queue, lines } = await start();
   void queue.work(({ attempt }) => attempt > 1 || sendMail("busy"));
 
@@ -75,7 +75,7 @@ test("a long stack keeps its frames, and an attempt without a stack has none of 
   });
 });
 
-test("store rule 129: the leader logs the jobs whose process was lost", async () => {
+test("the leader logs the jobs whose process was lost", async () => {
   const store = new QueueStore();
   await store.configure({ maxAttempts: 2, baseMs: 1 });
   await store.enqueue("a");
@@ -97,7 +97,7 @@ test("store rule 129: the leader logs the jobs whose process was lost", async ()
   ]);
 });
 
-test("store rule 129: a dead letter that a restore has caused is a warning that names the restore", async () => {
+test("a dead letter that a restore has caused is a warning that names the restore", async () => {
   const store = new QueueStore();
   await store.configure({ maxAttempts: 1 });
   await store.enqueue("a");
@@ -114,7 +114,7 @@ test("store rule 129: a dead letter that a restore has caused is a warning that 
   ]);
 });
 
-test("store rule 129: the leader counts the dead letters that it does not log one by one", async () => {
+test("the leader counts the dead letters that it does not log one by one", async () => {
   const store = new QueueStore();
   const lease = await store.grant(60_000);
   for (const queue of ["q", "r", "s"]) {
@@ -136,7 +136,7 @@ test("store rule 129: the leader counts the dead letters that it does not log on
   ]);
 });
 
-test("store rule 130: the member finds all dates, even if the clocks have never agreed", async () => {
+test("the member finds all dates, even if the clocks have never agreed", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 3 });
   for (const id of ["done", "dead", "running", "waiting"])

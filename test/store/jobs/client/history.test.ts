@@ -42,7 +42,7 @@ async function withSteps(...ids: readonly string[]): Promise<string[]> {
   return ids.filter((_, at) => lists[at]?.length !== 0);
 }
 
-test("store rule 250: a finished workflow keeps the times, attempts, errors and results of its steps", async () => {
+test("a finished workflow keeps the times, attempts, errors and results of its steps", async () => {
   let answer: (() => void) | undefined;
   const promise = new Promise<void>((resolve) => (answer = resolve));
   const charge = async ({ attempt }: StepContext) => {
@@ -70,7 +70,7 @@ test("store rule 250: a finished workflow keeps the times, attempts, errors and 
   expect(last).toMatchObject({ name: "ship", result: "parcel", endedAt: expect.any(Date) });
 });
 
-test("store rule 250: a cancelled workflow keeps its undos, and its open wait is abandoned", async () => {
+test("a cancelled workflow keeps its undos, and its open wait is abandoned", async () => {
   work(async (flow) => {
     await flow.step("reserve", () => 1, {
       undo: (s) => s.attempt === 1 && Promise.reject(new Error("down")),
@@ -97,7 +97,7 @@ test("store rule 250: a cancelled workflow keeps its undos, and its open wait is
   expect((await stepsOf("a"))[1]).toMatchObject({ dueAt: undefined, endedAt: undefined });
 });
 
-test("store rule 250: each workflow with a reused id has its own steps", async () => {
+test("each workflow with a reused id has its own steps", async () => {
   work((flow, name) => flow.receive(String(name), { timeoutMs: 1000 }));
   await add("a", "first");
   await queue.cancel("a");
@@ -108,7 +108,7 @@ test("store rule 250: each workflow with a reused id has its own steps", async (
   expect(await statesOf("a")).toEqual(["receive second done"]);
 });
 
-test("store rule 251: the oldest histories go first, and their jobs keep their ids and results", async () => {
+test("the oldest histories go first, and their jobs keep their ids and results", async () => {
   await queue.configure({ keep: { bytes: 25_000 } });
   work((flow) => flow.step("large", () => "x".repeat(10_000)).then(() => "ok"));
   for (const id of "abcd") await add(id);
@@ -119,7 +119,7 @@ test("store rule 251: the oldest histories go first, and their jobs keep their i
   expect((await queue.enqueue(null, { id: "a" })).status).toBe("exists");
 });
 
-test("store rule 251: the data of later jobs and the signals of a workflow count for its room", async () => {
+test("the data of later jobs and the signals of a workflow count for its room", async () => {
   await queue.configure({ keep: { bytes: 25_000 } });
   work((flow, data) => (data === null ? flow.receive("go") : undefined));
   await add("a");
@@ -133,7 +133,7 @@ test("store rule 251: the data of later jobs and the signals of a workflow count
   expect(await queue.get("a")).toMatchObject({ state: "done", steps: [] });
 });
 
-test("store rule 251: a history that is larger than keep.bytes pushes out no other", async () => {
+test("a history that is larger than keep.bytes pushes out no other", async () => {
   await queue.configure({ keep: { bytes: 25_000 } });
   work((flow, length) => flow.step("s", () => "x".repeat(Number(length))).then(() => null));
   await add("small", 10);
@@ -142,7 +142,7 @@ test("store rule 251: a history that is larger than keep.bytes pushes out no oth
   expect(await withSteps("small", "huge")).toEqual(["small"]);
 });
 
-test("store rule 252: a list shows and selects what each workflow waits for, and since when @slow", async () => {
+test("a list shows and selects what each workflow waits for, and since when @slow", async () => {
   work(async (flow, kind) => {
     if (kind === "signals") for (;;) await flow.receive(["paid", "gone"]);
     if (kind === "sleep") return flow.sleep("trial", 9 * HOUR_MS);
@@ -176,7 +176,7 @@ test("store rule 252: a list shows and selects what each workflow waits for, and
   expect(await queue.get("d")).toMatchObject({ state: "waiting", waitingFor: [] });
 });
 
-test("store rule 252: a workflow with 150 waits lists the 100 longest @slow", async () => {
+test("a workflow with 150 waits lists the 100 longest @slow", async () => {
   work(async (flow) => {
     const first = flow.receive("first");
     await flow.sleep("rest", 1000);
@@ -189,12 +189,12 @@ test("store rule 252: a workflow with 150 waits lists the 100 longest @slow", as
   expect([waitingFor.length, waitingFor[0]?.name]).toEqual([100, "first"]);
 });
 
-test("store rule 252: a list refuses a name or a duration that no wait can have", async () => {
+test("a list refuses a name or a duration that no wait can have", async () => {
   for (const options of [{ waitingFor: "paid#2" }, { minWaitMs: -1 }])
     await expect(queue.list(options)).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
 });
 
-test("store rule 252: a parent lists the children that it waits for, and its history has their ends", async () => {
+test("a parent lists the children that it waits for, and its history has their ends", async () => {
   work((flow, ms) =>
     ms === null
       ? Promise.all([1000, 9000].map((each) => flow.child("part", "q", each)))

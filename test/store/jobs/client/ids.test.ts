@@ -72,7 +72,7 @@ describe.each(Object.keys(STATES))("an id whose job is %s @slow", (state) => {
     await db.advance(1_000);
   });
 
-  test("store rule 49: the same data adds nothing, whatever the options and the order of fields are", async () => {
+  test("the same data adds nothing, whatever the options and the order of fields are", async () => {
     const before = [await queue.status(), await queue.get(ID.id)];
 
     const repeated = await queue.enqueue(REORDERED, { ...ID, priority: "high", delayMs: 5 });
@@ -90,7 +90,7 @@ describe.each(Object.keys(STATES))("an id whose job is %s @slow", (state) => {
     expect((await db.get("shop/calls/all")).value).toBe(2);
   });
 
-  test("store rule 50: other data is refused, with all other writes", async () => {
+  test("other data is refused, with all other writes", async () => {
     const both = (tx: Parameters<Parameters<Queue["work"]>[0]>[1]): void => {
       tx.increment("shop/calls/all");
       tx.enqueue("q", OTHER, ID);
@@ -116,7 +116,7 @@ describe.each(Object.keys(STATES))("an id whose job is %s @slow", (state) => {
   });
 });
 
-test("store rule 49: calls that share a log entry get their own results, also from a full queue", async () => {
+test("calls that share a log entry get their own results, also from a full queue", async () => {
   await queue.configure({ maxWaiting: 3 });
   for (const id of ["a", "b"]) await queue.enqueue(1, { id });
 
@@ -131,7 +131,7 @@ test("store rule 49: calls that share a log entry get their own results, also fr
   ]);
 });
 
-test("store rule 49: a queue recognizes the ids of thousands of finished jobs for a day @slow", async () => {
+test("a queue recognizes the ids of thousands of finished jobs for a day @slow", async () => {
   const jobs = Array.from({ length: 10_000 }, (_, data) => ({ id: `order-${data}`, data }));
   void queue.work(() => undefined, { concurrency: 100 });
   await queue.enqueueMany(jobs);
@@ -143,7 +143,7 @@ test("store rule 49: a queue recognizes the ids of thousands of finished jobs fo
   expect(new Set(again.map(({ state }) => state))).toEqual(new Set(["done"]));
 });
 
-test("store rule 53: an id is free when its finished job is not kept any more", async () => {
+test("an id is free when its finished job is not kept any more", async () => {
   await queue.configure({ keep: { ageMs: 30_000 } });
   record();
   await queue.enqueue(ORDER, ID);
@@ -152,7 +152,7 @@ test("store rule 53: an id is free when its finished job is not kept any more", 
   expect(await queue.enqueue(OTHER, ID)).toMatchObject({ status: "added" });
 });
 
-test("store rule 50: a message is a repeat only if it comes from the same topic", async () => {
+test("a message is a repeat only if it comes from the same topic", async () => {
   for (const topic of ["placed", "paid"]) await db.topic(topic).subscribe("q");
   await queue.configure({ maxWaiting: 1 });
   await db.topic("placed").publish(ORDER, ID);
@@ -177,7 +177,7 @@ test.each<[string, Parameters<Queue["work"]>[0]]>([
     "a step",
     workflow((_, flow) => flow.step("s", (s) => s.tx.enqueue("q", ORDER, ID), { maxAttempts: 1 })),
   ],
-])("store rule 50: a job cannot add its own id with %s", async (_, handler) => {
+])("a job cannot add its own id with %s", async (_, handler) => {
   await db.topic("t").subscribe("q");
   void queue.work(handler);
   await queue.enqueue(ORDER, { ...ID, maxAttempts: 1 });
@@ -186,7 +186,7 @@ test.each<[string, Parameters<Queue["work"]>[0]]>([
 });
 
 test.each(["cancel", "delete"] as const)(
-  "store rule 53: after %s, the id of a running job is refused until the job has ended, and is free then",
+  "after %s, the id of a running job is refused until the job has ended, and is free then",
   async (method) => {
     const attempts = record(() => released);
     await queue.enqueue(ORDER, ID);
@@ -204,7 +204,7 @@ test.each(["cancel", "delete"] as const)(
   },
 );
 
-test("store rule 53: a cancelled workflow frees its id when its steps are undone @slow", async () => {
+test("a cancelled workflow frees its id when its steps are undone @slow", async () => {
   const waiting = workflow(async (_, flow) => {
     await flow.step("charge", () => 1, { undo: () => released });
     await flow.sleep("wait", HOUR);
@@ -225,7 +225,7 @@ test("store rule 53: a cancelled workflow frees its id when its steps are undone
 describe("replace", () => {
   const REPLACE = { key: "document", replace: true };
 
-  test("store rule 54: a job that has not started gets the new data and keeps its id and its place, also in a full queue", async () => {
+  test("a job that has not started gets the new data and keeps its id and its place, also in a full queue", async () => {
     await queue.configure({ maxWaiting: 2 });
     const { id } = await queue.enqueue(1, REPLACE);
     await queue.enqueue("other");
@@ -238,7 +238,7 @@ describe("replace", () => {
     expect(dataOf(attempts)).toEqual([3, "other"]);
   });
 
-  test("store rule 54: each change moves the time of a delayed job", async () => {
+  test("each change moves the time of a delayed job", async () => {
     const attempts = record();
     for (const version of [1, 2, 3]) {
       await queue.enqueue(version, { ...REPLACE, delayMs: 1_000 });
@@ -260,7 +260,7 @@ describe("replace", () => {
     ["has finished", () => undefined, [1, 3]],
     ["has postponed itself", (job) => job.data === 1 && job.retryAfter(HOUR), [1, 3]],
   ])(
-    "store rule 54: the last change runs last with its own idempotency key if the job before it %s",
+    "the last change runs last with its own idempotency key if the job before it %s",
     async (_, handle, expected) => {
       const attempts = record(handle);
       await queue.enqueue(1, REPLACE);
@@ -275,7 +275,7 @@ describe("replace", () => {
     },
   );
 
-  test("store rule 54: a job without replace is neither replaced nor overtaken", async () => {
+  test("a job without replace is neither replaced nor overtaken", async () => {
     await queue.enqueue("save 1", REPLACE);
     await queue.enqueue("print", { key: REPLACE.key });
     for (const data of ["save 2", "save 3"]) await queue.enqueue(data, REPLACE);
@@ -289,7 +289,7 @@ describe("replace", () => {
     ["a job without replace", () => queue.enqueue("other", { key: REPLACE.key })],
     ["a dead letter that is redriven", () => queue.redrive()],
   ])(
-    "store rule 54: a delayed change does not run after the last one if %s comes between them",
+    "a delayed change does not run after the last one if %s comes between them",
     async (_, comeBetween) => {
       const attempts = record((job) => attempts.length === 1 && job.deadLetter("no"));
       await queue.enqueue("other", { key: REPLACE.key });
@@ -308,7 +308,7 @@ describe("replace", () => {
     ["is done", 0, ["v1", "v2"]],
     ["is delayed", HOUR, ["v1"]],
   ])(
-    "store rule 336: redrive skips and names a dead letter whose successor %s",
+    "redrive skips and names a dead letter whose successor %s",
     async (_, delayMs, runs) => {
       const attempts = record((job) => job.data === "v1" && job.deadLetter("no"));
       const { id } = await queue.enqueue("v1", REPLACE);
@@ -325,7 +325,7 @@ describe("replace", () => {
     },
   );
 
-  test("store rule 336: only the newest version is redriven, also if it came while the older one ran", async () => {
+  test("only the newest version is redriven, also if it came while the older one ran", async () => {
     const attempts = record(async (job) => {
       if (attempts.length === 1) await queue.enqueue("v2", REPLACE);
       job.deadLetter("no");
@@ -342,7 +342,7 @@ describe("replace", () => {
     expect(dataOf(attempts)).toEqual(["v1", "v2", "v2", "v2"]);
   });
 
-  test("store rule 336: a replaced workflow whose undo has failed is redriven, and only undone", async () => {
+  test("a replaced workflow whose undo has failed is redriven, and only undone", async () => {
     const calls: string[] = [];
     let isDown = true;
     const undo = () => (isDown ? Promise.reject(new Error("down")) : void calls.push("refund"));

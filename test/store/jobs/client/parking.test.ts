@@ -94,7 +94,7 @@ const ship = () => (log.push("ship"), db.use(nextShop, { timeoutMs: 500 }).book(
 
 const payByChild = (flow: Flow) => flow.child("pay", "cards", null, { undo: note("refund") });
 
-describe("store rule 370: a workflow that does not match its journal is parked", () => {
+describe("a workflow that does not match its journal is parked", () => {
   test.each<[string, (flow: Flow) => unknown, (flow: Flow) => unknown, string]>([
     ["a renamed child", child("charge"), child("pay"), "pay"],
     ["a step that has become a child", charge, child("charge"), "charge-2"],
@@ -182,7 +182,7 @@ describe("store rule 370: a workflow that does not match its journal is parked",
     expect(log).toEqual(["pay", "refund"]);
   });
 
-  test("store rule 211: a cancelled workflow waits for code that reaches its undo", async () => {
+  test("a cancelled workflow waits for code that reaches its undo", async () => {
     await deploy(thenWait(pay));
     await deploy((flow) => step(flow, "fraud").then(() => pay(flow)));
     await queue.cancel("a");
@@ -199,7 +199,7 @@ describe("store rule 370: a workflow that does not match its journal is parked",
   });
 });
 
-test("store rule 371: each of ten workers tries a parked workflow once, and signals do not wake it @slow", async () => {
+test("each of ten workers tries a parked workflow once, and signals do not wake it @slow", async () => {
   await deploy(thenWait(charge));
   await stop();
   const tries: number[] = [];
@@ -215,7 +215,7 @@ test("store rule 371: each of ten workers tries a parked workflow once, and sign
   expect(tries.toSorted((left, right) => left - right)).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8]);
 });
 
-describe("store rule 372: flow.ran keeps the old path", () => {
+describe("flow.ran keeps the old path", () => {
   test("an inserted step runs only in later rounds of a loop, which repairs a parked workflow", async () => {
     await deploy(loop((flow) => step(flow, "ship")));
     await deploy(loop((flow) => step(flow, "fraud").then(() => step(flow, "ship"))));
@@ -259,7 +259,7 @@ describe("store rule 372: flow.ran keeps the old path", () => {
   });
 });
 
-describe("store rule 373: a job or a step that needs another release is parked", () => {
+describe("a job or a step that needs another release is parked", () => {
   test("a canary's step that calls a new command is not repeated or refunded until its release is active @slow", async () => {
     await db.deploy([nextShop], { members: 1 });
     await deploy((flow) => pay(flow).then(() => flow.step("ship", ship)));
@@ -381,7 +381,7 @@ const putWith =
     tx.table(db.table(module, "users")).put("ann", { mail: name });
   };
 
-describe("store rule 375: a worker with the active release takes what another release has parked", () => {
+describe("a worker with the active release takes what another release has parked", () => {
   test("a job that an old worker parks after the switch goes to a new worker @slow", async () => {
     await db.deploy([migrated]);
     await db.advance(10);
@@ -430,7 +430,7 @@ test.each<[string, JobHandler]>([
   ["tx.use", (_, tx) => tx.use(wide).read()],
   ["a step", workflow((_, flow) => flow.step("s", ({ tx }) => tx.use(wide).read()))],
 ])(
-  "store rule 376: a rollout that only changes a schema wakes the job if %s has met an invalid row @slow",
+  "a rollout that only changes a schema wakes the job if %s has met an invalid row @slow",
   async (_, handler) => {
     await db.deploy([narrow]);
     await db.table(wide, "users").put("ann", "pro");
@@ -450,7 +450,7 @@ test.each<[string, (flow: Flow) => Promise<unknown>]>([
   ["a signal", (flow) => flow.receive("go")],
   ["a child", child("charge")],
 ])(
-  "store rule 377: a step that awaits %s does not keep a failed workflow from its undo",
+  "a step that awaits %s does not keep a failed workflow from its undo",
   async (_, ask) => {
     await deploy(async (flow) => {
       await pay(flow);
@@ -474,7 +474,7 @@ const removeWith = (module: typeof shop | typeof migrated) => {
   );
 };
 
-describe("store rule 378: an undo writes no row back across a migration", () => {
+describe("an undo writes no row back across a migration", () => {
   test("the job becomes a dead letter that names the remedy @slow", async () => {
     await deploy(removeWith(shop));
     await db.deploy([migrated]);
@@ -499,7 +499,7 @@ describe("store rule 378: an undo writes no row back across a migration", () => 
   });
 });
 
-test("store rule 373: a parked occurrence of a cron job holds back the next ones, and goes on with its release @slow", async () => {
+test("a parked occurrence of a cron job holds back the next ones, and goes on with its release @slow", async () => {
   void db.cron("report", { everyMs: 60_000 }, ship);
   await db.advance(300_000);
   expect(await db.queue("cron/report").status()).toMatchObject({ parked: 1, waiting: 0, dead: 0 });
@@ -521,7 +521,7 @@ const withMove = (after: (flow: Flow, isOld: boolean) => unknown) => async (flow
 const chargeAgain = (flow: Flow) =>
   step(flow, flow.ran("charge", { insteadOf: "charge-2" }) ? "charge" : "charge-2");
 
-describe("store rule 372: a step that runs before a wait on the old path, and again after it", () => {
+describe("a step that runs before a wait on the old path, and again after it", () => {
   test.each([1000, HOUR_MS])("does not fail a step that awaits it for %d ms", async (timeoutMs) => {
     await deploy(thenWait(charge));
     await deploy((flow) => {
@@ -552,7 +552,7 @@ describe("store rule 372: a step that runs before a wait on the old path, and ag
   });
 });
 
-describe("store rule 370: a journal protects its job from a plain handler", () => {
+describe("a journal protects its job from a plain handler", () => {
   const order: JobHandler = workflow((_, flow) => thenWait(pay)(flow as Flow));
   const wrapped: JobHandler = (job, tx) => order(job, tx);
 
@@ -608,7 +608,7 @@ describe("store rule 370: a journal protects its job from a plain handler", () =
   });
 });
 
-test("store rule 176: jobs with one attempt wait for a schema that accepts them, and the queue goes on", async () => {
+test("jobs with one attempt wait for a schema that accepts them, and the queue goes on", async () => {
   await queue.configure({ maxAttempts: 1, maxDeadLetters: 1 });
   const strict = db.queue(defineQueue("q", z.string()));
   void strict.work(({ data }) => data);
@@ -620,7 +620,7 @@ test("store rule 176: jobs with one attempt wait for a schema that accepts them,
   expect(await queue.result("a")).toBe(1);
 });
 
-test("store rule 176: a job that no schema accepts can be deleted, which frees its key", async () => {
+test("a job that no schema accepts can be deleted, which frees its key", async () => {
   const strict = db.queue(defineQueue("q", z.string()));
   void strict.work(({ data }) => data);
   const { id } = await strict.enqueue("next", { key: "k" });
@@ -639,7 +639,7 @@ test.each<[string, JobHandler, number]>([
   ["job", mail, 2],
   ["step", workflow((_, flow) => flow.step("s", mail, { maxAttempts: 3 })), 3],
 ])(
-  "store rule 373: a parked %s that has run as often as it has attempts waits for redrive",
+  "a parked %s that has run as often as it has attempts waits for redrive",
   async (_, handler, runs) => {
     await queue.configure({ maxAttempts: 2 });
 
@@ -654,7 +654,7 @@ test.each<[string, JobHandler, number]>([
   },
 );
 
-test("store rule 379: a worker with other migrations gets no job while a fitting one is busy, but after the switch @slow", async () => {
+test("a worker with other migrations gets no job while a fitting one is busy, but after the switch @slow", async () => {
   await addWorker(() => new Promise(() => undefined), shop);
   await addWorker(note("new"), migrated);
   for (let count = 0; count < 10; count += 1) await queue.enqueue(null);
@@ -671,7 +671,7 @@ test.each([
   ["accepts", z.object({ mail: z.string() })],
   ["refuses", z.object({ mail: z.string().min(2) })],
 ])(
-  "store rule 378: refunds run if a migrated table %s an old row, and redrive reverts the rest in order @slow",
+  "refunds run if a migrated table %s an old row, and redrive reverts the rest in order @slow",
   async (_, schema) => {
     const next = defineModule("shop", {
       tables: {
@@ -723,7 +723,7 @@ test.each([
   ["before work", 0],
   ["in the handler", 1],
 ])(
-  "store rule 379: a worker without a member stands back if it opens a table with other migrations %s",
+  "a worker without a member stands back if it opens a table with other migrations %s",
   async (_, wasted) => {
     for (const module of [shop, migrated] as (typeof shop)[]) {
       const client = db.connect();
@@ -742,7 +742,7 @@ test.each([
   },
 );
 
-describe("store rule 406: a step writes no row back across a migration @slow", () => {
+describe("a step writes no row back across a migration @slow", () => {
   type Order = { readonly euros?: number; readonly cents?: number };
   const toCents = (order: Order): Order => ({ cents: order.cents ?? 100 * (order.euros ?? 0) });
   const tillWith = (isNew: boolean) => {

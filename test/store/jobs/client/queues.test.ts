@@ -24,7 +24,7 @@ async function start(): Promise<World & { readonly clock: ManualClock }> {
   return Object.assign(world, { clock });
 }
 
-test("store rule 49: a client adds jobs, and workers of other clients run them @slow", async () => {
+test("a client adds jobs, and workers of other clients run them @slow", async () => {
   const world = await start();
   const { clock } = world;
   const mail = world.client("n1").queue<{ readonly order: number }>("mail");
@@ -53,7 +53,7 @@ test("store rule 49: a client adds jobs, and workers of other clients run them @
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 31: a job whose end was replicated counts as done once, even if the answer is lost @slow", async () => {
+test("a job whose end was replicated counts as done once, even if the answer is lost @slow", async () => {
   const world = await start();
   const { clock, cluster } = world;
   const events: string[] = [];
@@ -77,7 +77,7 @@ test("store rule 31: a job whose end was replicated counts as done once, even if
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 32: each job is counted once while leaders are killed @slow", async () => {
+test("each job is counted once while leaders are killed @slow", async () => {
   const world = await start();
   const { clock, cluster } = world;
   const names = ["n1", "n2", "n3"];
@@ -103,7 +103,7 @@ test("store rule 32: each job is counted once while leaders are killed @slow", a
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 58: the jobs of a client that is closed run elsewhere at once, and their attempts do not count", async () => {
+test("the jobs of a client that is closed run elsewhere at once, and their attempts do not count", async () => {
   const world = await start();
   const { clock } = world;
   const [closed, other] = [world.client("n1"), world.client("n2")];
@@ -129,7 +129,7 @@ function collect(queue: Queue, signal?: AbortSignal): DeadLetter[] & { ended?: b
   return found;
 }
 
-test("store rule 33: deadLetters delivers existing and new dead letters, also if their worker has died (bullmq#3282) @slow", async () => {
+test("deadLetters delivers existing and new dead letters, also if their worker has died (bullmq#3282) @slow", async () => {
   const world = await start();
   const { clock } = world;
   const [client, worker, killed] = [world.client("n1"), world.client("n2"), world.client("n3")];
@@ -175,7 +175,7 @@ test("store rule 33: deadLetters delivers existing and new dead letters, also if
   expect(second.ended).toBe(true);
 });
 
-test("store rule 33: a client whose first call is deadLetters gets each dead letter once", async () => {
+test("a client whose first call is deadLetters gets each dead letter once", async () => {
   const world = await start();
   const { clock } = world;
   const queue = world.client("n1").queue("q");
@@ -363,7 +363,7 @@ test("the leader reports the numbers of jobs to Prometheus, and no other member 
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 51: a transaction writes data and adds jobs together, or does neither", async () => {
+test("a transaction writes data and adds jobs together, or does neither", async () => {
   const world = await start();
   const { clock } = world;
   const client = world.client("n1");

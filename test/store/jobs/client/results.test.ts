@@ -22,7 +22,7 @@ function gate(): { readonly opened: Promise<unknown>; readonly open: () => void 
   return { opened: once(opening.signal, "abort"), open: () => opening.abort() };
 }
 
-test("store rule 73: another client gets the result after a retry and a change of the leader, and again later @slow", async () => {
+test("another client gets the result after a retry and a change of the leader, and again later @slow", async () => {
   await using db = await testCluster({ now });
   const sums = defineQueue<number[], { sum: number }>("sums");
   const queue = db.connect().queue(sums);
@@ -60,7 +60,7 @@ test.each([
     }),
     "no answer",
   ],
-])("store rule 71: a job whose handler returns %s is done", async (_, value, problem) => {
+])("a job whose handler returns %s is done", async (_, value, problem) => {
   await using db = await testCluster();
   const queue = db.queue("q");
   await queue.enqueue({}, { id: "a" });
@@ -76,7 +76,7 @@ test.each([
   expect((await db.get("written")).value).toBe(1);
 });
 
-test("store rule 71: a job is done if its writes fit into a command only without its result @slow", async () => {
+test("a job is done if its writes fit into a command only without its result @slow", async () => {
   await using db = await testCluster({ handlerWaitMs: 60_000 });
   const queue = db.queue("q");
   await queue.enqueue({}, { id: "a" });
@@ -92,7 +92,7 @@ test("store rule 71: a job is done if its writes fit into a command only without
   expect(await queue.get("a")).toMatchObject({ state: "done", attempts: 1, resultProblem });
 });
 
-test("store rule 73: the result is that of the job that has the id at the time of the call", async () => {
+test("the result is that of the job that has the id at the time of the call", async () => {
   await using db = await testCluster();
   const queue = db.queue<number>("q");
   await queue.enqueue(1, { id: "a" });
@@ -107,7 +107,7 @@ test("store rule 73: the result is that of the job that has the id at the time o
   expect(await second).toBe(2);
 });
 
-test("store rule 74: result says why a job has none", async () => {
+test("result says why a job has none", async () => {
   await using db = await testCluster();
   const queue = db.queue("q");
   await queue.configure({ maxAttempts: 1, keep: { ageMs: 60_000 } });
@@ -143,7 +143,7 @@ test("store rule 74: result says why a job has none", async () => {
   expect(await queue.get("dead")).toMatchObject({ state: "dead", error: "no answer" });
 });
 
-test("store rule 74: result rejects if a job is cancelled while it is delayed or runs", async () => {
+test("result rejects if a job is cancelled while it is delayed or runs", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   void queue.work(({ signal }) => once(signal, "abort"));
@@ -163,7 +163,7 @@ test("store rule 74: result rejects if a job is cancelled while it is delayed or
   expect((await queue.list({ state: "cancelled" })).jobs).toHaveLength(2);
 });
 
-test("store rule 72: the callers of 3,000 jobs get their results although the queue keeps none @nightly", async () => {
+test("the callers of 3,000 jobs get their results although the queue keeps none @nightly", async () => {
   await using db = await testCluster();
   const queue = db.queue<number>("q");
   await queue.configure({ keep: { jobs: 0 } });
@@ -178,7 +178,7 @@ test("store rule 72: the callers of 3,000 jobs get their results although the qu
   expect(await queue.get("2999")).toBeUndefined();
 });
 
-test("store rule 75: 1,000 calls of progress cost one entry, and the last value stays with the job", async () => {
+test("1,000 calls of progress cost one entry, and the last value stays with the job", async () => {
   await using db = await testCluster({ handlerWaitMs: 0 });
   const queue = db.queue("q");
   const [started, end] = [gate(), gate()];
@@ -204,7 +204,7 @@ test("store rule 75: 1,000 calls of progress cost one entry, and the last value 
   expect(await queue.get("a")).toMatchObject({ state: "dead", progress: "saving" });
 });
 
-test("store rule 76: the pages of a list have each job once", async () => {
+test("the pages of a list have each job once", async () => {
   await using db = await testCluster();
   const queue = db.queue("q");
   for (const id of "abcde") await queue.enqueue({}, { id, delayMs: id === "c" ? 60_000 : 0 });

@@ -24,7 +24,7 @@ async function stateOf(promise: Promise<string>): Promise<string> {
   ]);
 }
 
-test("store rule 58: a worker that stops lets its handlers run for graceMs, and starts no more jobs (bullmq#3017)", async () => {
+test("a worker that stops lets its handlers run for graceMs, and starts no more jobs (bullmq#3017)", async () => {
   const { clock, events } = start();
   const worker = world.work(
     () => new Promise((resolve) => clock.setTimer(5_000, () => resolve("sent"))),
@@ -43,7 +43,7 @@ test("store rule 58: a worker that stops lets its handlers run for graceMs, and 
   expect(worker.client.clock.timers).toBe(0);
 });
 
-test("store rule 58: after graceMs, a worker aborts its handlers and returns their jobs without counting the attempt (bullmq#3017)", async () => {
+test("after graceMs, a worker aborts its handlers and returns their jobs without counting the attempt (bullmq#3017)", async () => {
   const { clock, events } = start();
   const reasons: unknown[] = [];
   const worker = world.work(async ({ signal }, tx) => {
@@ -65,7 +65,7 @@ test("store rule 58: after graceMs, a worker aborts its handlers and returns the
   expect(events).toContain("lost a 1 ignored the worker has stopped");
 });
 
-test("store rule 58: a handler that never settles does not keep its worker or its job", async () => {
+test("a handler that never settles does not keep its worker or its job", async () => {
   const { clock } = start();
   const worker = world.work(forever, { graceMs: 0 });
   await world.enqueue("a");
@@ -79,7 +79,7 @@ test("store rule 58: a handler that never settles does not keep its worker or it
   expect(worker.client.clock.timers).toBe(0);
 });
 
-test("store rule 58: a job that is assigned to a worker after it has stopped runs elsewhere at once", async () => {
+test("a job that is assigned to a worker after it has stopped runs elsewhere at once", async () => {
   const { clock, members, events } = start();
   const worker = world.work((job) => (job.id === "a" ? forever() : job.id), {
     concurrency: 2,
@@ -106,7 +106,7 @@ test("store rule 58: a job that is assigned to a worker after it has stopped run
 });
 
 test.each(["grant-lease", "work"] as const)(
-  "store rule 58: a worker that is stopped before the answer to %s leaves nothing, even if the command arrives later",
+  "a worker that is stopped before the answer to %s leaves nothing, even if the command arrives later",
   async (name) => {
     const { clock, members } = start();
     members.fateOf = (call) => (call === name ? "late" : "done");
@@ -123,7 +123,7 @@ test.each(["grant-lease", "work"] as const)(
   },
 );
 
-test("store rule 58: a client that is closed returns the jobs of its workers without counting the attempt", async () => {
+test("a client that is closed returns the jobs of its workers without counting the attempt", async () => {
   const { clock, events } = start();
   const worker = world.work(({ signal }) => abortOf(signal));
   await world.enqueue("a");
@@ -137,7 +137,7 @@ test("store rule 58: a client that is closed returns the jobs of its workers wit
   expect(worker.client.clock.timers).toBe(0);
 });
 
-test("store rule 58: a handler can close its own client", async () => {
+test("a handler can close its own client", async () => {
   const { clock, members } = start();
   const client = new TestClient(members);
   const worker = world.work(() => client.close(), {}, client);
@@ -147,7 +147,7 @@ test("store rule 58: a handler can close its own client", async () => {
   expect(await world.jobs()).toEqual(["a waiting 0", "b waiting 0"]);
 });
 
-test("store rule 58: a worker stops within a few seconds after graceMs, even if the cluster is unavailable", async () => {
+test("a worker stops within a few seconds after graceMs, even if the cluster is unavailable", async () => {
   const { clock, members, events } = start();
   const worker = world.work(({ id }) => (id === "a" ? "sent" : forever()), { graceMs: 1_000 });
   await clock.advance(10);

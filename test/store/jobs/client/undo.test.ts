@@ -57,7 +57,7 @@ const fail = (): never => {
 /** Never settles. */
 const forever = (): Promise<never> => new Promise(() => undefined);
 
-test("store rule 64: a step with a recorded end never runs again, and its result is kept", async () => {
+test("a step with a recorded end never runs again, and its result is kept", async () => {
   const { clock } = await start();
   const results: unknown[] = [];
   const hotel = step("hotel", {
@@ -74,7 +74,7 @@ test("store rule 64: a step with a recorded end never runs again, and its result
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("store rule 64: if two workers run the same step, one result is recorded (vercel/workflow#2331)", async () => {
+test("if two workers run the same step, one result is recorded (vercel/workflow#2331)", async () => {
   const { clock, events } = await start();
   const seen: unknown[] = [];
   const gate = new AbortController();
@@ -95,7 +95,7 @@ test("store rule 64: if two workers run the same step, one result is recorded (v
   expect(events.at(-1)).toMatch("lost a 1");
 });
 
-test("store rule 64: a step does not start if its start could not be recorded", async () => {
+test("a step does not start if its start could not be recorded", async () => {
   const { clock, members } = await start();
   members.fateOf = (call) => (call === "record" || call === "renew-lease" ? "lost" : "done");
   world.work(inOrder([step("flight")]));
@@ -107,7 +107,7 @@ test("store rule 64: a step does not start if its start could not be recorded", 
   expect(steps).toEqual(["flight"]);
 });
 
-test("store rule 64: a step does not start if its worker stops while the start is recorded", async () => {
+test("a step does not start if its worker stops while the start is recorded", async () => {
   const { clock, members } = await start();
   members.fateOf = (call) => (call === "record" ? "late" : "done");
   const worker = world.work(inOrder([step("flight")]), { graceMs: 0 });
@@ -121,7 +121,7 @@ test("store rule 64: a step does not start if its worker stops while the start i
   expect(await world.jobs()).toEqual(["a waiting 0"]);
 });
 
-test("store rule 65: a workflow that fails for the last time undoes its steps in reverse order, also the one that has failed", async () => {
+test("a workflow that fails for the last time undoes its steps in reverse order, also the one that has failed", async () => {
   const { clock, events } = await start();
   const ids: string[] = [];
   const undo: Step["undo"] = ({ id }) => void ids.push(id);
@@ -146,7 +146,7 @@ test("store rule 65: a workflow that fails for the last time undoes its steps in
   ]);
 });
 
-test("store rule 65: a step that was interrupted by the death of its process is undone, too", async () => {
+test("a step that was interrupted by the death of its process is undone, too", async () => {
   const { clock, members } = await start();
   await world.configure({ maxAttempts: 1 });
   const killed = world.work(inOrder([step("flight"), step("hotel", { run: forever })]));
@@ -160,7 +160,7 @@ test("store rule 65: a step that was interrupted by the death of its process is 
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 66: an undo is retried, then the workflow is a dead letter, and redrive continues with this undo (cadence-java-client PR #340)", async () => {
+test("an undo is retried, then the workflow is a dead letter, and redrive continues with this undo (cadence-java-client PR #340)", async () => {
   const { clock, members, events } = await start();
   let isFixed = false;
   const flight = step("flight", { undo: () => (isFixed ? undefined : fail()) });
@@ -181,7 +181,7 @@ test("store rule 66: an undo is retried, then the workflow is a dead letter, and
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 67: a workflow with a recorded step that the code does not have is parked, and names the step (temporalio/sdk-rust#443)", async () => {
+test("a workflow with a recorded step that the code does not have is parked, and names the step (temporalio/sdk-rust#443)", async () => {
   const { clock, events } = await start();
   const old = world.work(inOrder([step("flight"), step("hotel", { run: forever })]), {
     graceMs: 0,
@@ -202,7 +202,7 @@ test("store rule 67: a workflow with a recorded step that the code does not have
   expect(await world.counts()).toEqual({ finished: 1 });
 });
 
-test("store rule 68: five steps that each fail once are not undone", async () => {
+test("five steps that each fail once are not undone", async () => {
   const { clock } = await start();
   const failed = new Set<string>();
   const attempts: number[] = [];
@@ -217,7 +217,7 @@ test("store rule 68: five steps that each fail once are not undone", async () =>
   expect(attempts).toEqual([1, 2, 1, 2, 1, 2, 1, 2, 1, 2]);
 });
 
-test("store rule 68: a workflow is no dead letter if each undo fails once", async () => {
+test("a workflow is no dead letter if each undo fails once", async () => {
   const { clock, events } = await start();
   const failed = new Set<string>();
   const undo: Step["undo"] = ({ id }) => (failed.size < failed.add(id).size ? fail() : undefined);
@@ -228,7 +228,7 @@ test("store rule 68: a workflow is no dead letter if each undo fails once", asyn
   expect(events.filter((event) => event.startsWith("dead"))).toEqual([]);
 });
 
-test("store rule 68: timeoutMs limits each step, and not all of them together", async () => {
+test("timeoutMs limits each step, and not all of them together", async () => {
   const { clock } = await start();
   await world.configure({ maxAttempts: 1, timeoutMs: 1_000 });
   const run = (): Promise<void> => pause(clock, 700);
@@ -247,7 +247,7 @@ test("store rule 68: timeoutMs limits each step, and not all of them together", 
   expect(steps.slice(3)).toEqual(["undo c", "undo b", "undo a"]);
 });
 
-test("store rule 69: a step or an undo that calls retryAfter runs again, and loses no attempt", async () => {
+test("a step or an undo that calls retryAfter runs again, and loses no attempt", async () => {
   const { clock } = await start();
   await world.configure({ maxAttempts: 1 });
   const run: Step["run"] = ({ retryAfter }) =>
@@ -259,7 +259,7 @@ test("store rule 69: a step or an undo that calls retryAfter runs again, and los
   expect(await world.counts()).toEqual({ undone: 1 });
 });
 
-test("store rule 69 and store rule 70: a step can fail for good, and the workflow says at which step it was undone and why", async () => {
+test("a step can fail for good, and the workflow says at which step it was undone and why", async () => {
   const { clock, members } = await start();
   const { jobs } = members.store;
   let isFixed = false;
@@ -287,7 +287,7 @@ test.each([
   ["undo hotel", ["flight", "hotel", "undo hotel", "undo flight"], { undone: 1 }],
   ["undo flight", ["flight", "hotel", "undo hotel", "undo flight"], { undone: 1 }],
 ])(
-  "store rule 37: a workflow loses no attempt if %s succeeds during a long outage",
+  "a workflow loses no attempt if %s succeeds during a long outage",
   async (slow, expected, counts) => {
     const { clock, members } = await start();
     await world.configure({ maxAttempts: 1 });

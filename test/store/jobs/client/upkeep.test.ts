@@ -27,7 +27,7 @@ function warningsAfter({ store }: QueueStore, durationMs: number): string {
   return lines.join("\n");
 }
 
-test("store rule 82, store rule 83: the leader warns before a subscriber is full, and each refusal names it (pulsar#15659) @slow", async () => {
+test("the leader warns before a subscriber is full, and each refusal names it (pulsar#15659) @slow", async () => {
   const store = new QueueStore();
   for (const queue of ["mail", "q"])
     await store.store.apply({ type: "subscribe", topic: "orders", queue, isSubscribed: true });
@@ -47,7 +47,7 @@ test("store rule 82, store rule 83: the leader warns before a subscriber is full
   expect(reason).toContain('the queue "q", which is subscribed to the topic "orders", is full');
 });
 
-test("store rule 82: the errors of a client name the full queue @slow", async () => {
+test("the errors of a client name the full queue @slow", async () => {
   const { clock, client } = setUp();
   const [old, orders] = [client.queue("old"), client.topic("orders")];
   await outcome(clock, orders.subscribe("old"));
@@ -65,7 +65,7 @@ test("store rule 82: the errors of a client name the full queue @slow", async ()
   await client.close();
 });
 
-test("store rule 83: the leader warns at 500 dead letters", async () => {
+test("the leader warns at 500 dead letters", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 1 });
   await fill(store, 0, 500);
@@ -76,7 +76,7 @@ test("store rule 83: the leader warns at 500 dead letters", async () => {
   expect(warningsAfter(store, 10_000)).toContain('the queue "q" has 500 dead letters');
 });
 
-test("store rule 83: the leader warns once an hour about jobs without a worker, until there is one", async () => {
+test("the leader warns once an hour about jobs without a worker, until there is one", async () => {
   const store = new QueueStore();
   await store.enqueue("a");
   expect(warningsAfter(store, 0) + warningsAfter(store, 290_000)).toBe("");
@@ -93,7 +93,7 @@ test.each([
   ["1,000 small jobs", 1_200, "0", 1_000],
   ["1 MiB of large jobs", 100, `"${"x".repeat(16_382)}"`, 64],
 ])(
-  "store rule 84: one command deletes at most %s, and later jobs do not prolong the call",
+  "one command deletes at most %s, and later jobs do not prolong the call",
   async (_, total, data, count) => {
     const store = new QueueStore();
     await fill(store, 0, total, data);
@@ -107,7 +107,7 @@ test.each([
   },
 );
 
-test("store rule 84: empty keeps running jobs and workflows that have started a step", async () => {
+test("empty keeps running jobs and workflows that have started a step", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 1 });
   for (const id of ["workflow", "running", "waiting"]) await store.enqueue(id);
@@ -119,7 +119,7 @@ test("store rule 84: empty keeps running jobs and workflows that have started a 
   expect(await store.jobs()).toMatchObject([{ id: "running" }, { id: "workflow" }]);
 });
 
-test("store rule 85: a reader of dead letters gets those of a queue that was removed and created again", async () => {
+test("a reader of dead letters gets those of a queue that was removed and created again", async () => {
   const store = new QueueStore();
   let after = 0;
   for (const id of ["old", "new"]) {
@@ -136,7 +136,7 @@ test("store rule 85: a reader of dead letters gets those of a queue that was rem
   }
 });
 
-test("store rule 85: destroy aborts running jobs, starts no others, and deletes everything of this queue alone @slow", async () => {
+test("destroy aborts running jobs, starts no others, and deletes everything of this queue alone @slow", async () => {
   const world = await World.start();
   const { clock } = world.cluster;
   await clock.advance(1_000);

@@ -12,17 +12,17 @@ function journalWith(time: number, wallTime: number): Journal {
   return journal;
 }
 
-test("store rule 232: a signal from before the moment counts, although an outage has followed it", () => {
+test("a signal from before the moment counts, although an outage has followed it", () => {
   const end = firstEnd([wait], journalWith(900, 4_900), { time: 1_000, wallTime: 60_000 });
   expect(end?.signal).toBeDefined();
 });
 
-test("store rule 232: a signal from after the moment ends the wait without a result, even if the clocks do not agree now", () => {
+test("a signal from after the moment ends the wait without a result, even if the clocks do not agree now", () => {
   const end = firstEnd([wait], journalWith(900, 5_001), { time: 1_000, wallTime: undefined });
   expect([end?.signal, end?.dueAt]).toEqual([undefined, 0]);
 });
 
-test("store rule 232: a moment does not pass while the clocks do not agree", () => {
+test("a moment does not pass while the clocks do not agree", () => {
   const end = firstEnd([wait], new Journal(), { time: 1_000_000, wallTime: undefined });
   expect(end?.dueAt).toBe(Infinity);
 });

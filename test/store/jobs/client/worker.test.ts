@@ -18,7 +18,7 @@ afterEach(() => world.end());
 /** Never settles. */
 const forever = (): Promise<never> => new Promise(() => undefined);
 
-test("store rule 29: a job runs again until its handler returns", async () => {
+test("a job runs again until its handler returns", async () => {
   const { clock, events } = start();
   const worker = world.work((job) => {
     if (job.attempt < 3) throw new Error(`no ${job.attempt}`);
@@ -41,7 +41,7 @@ test("store rule 29: a job runs again until its handler returns", async () => {
   expect(worker.client.clock.timers).toBe(0);
 });
 
-test("store rule 31: a worker whose event loop was blocked for longer than the TTL does not finish the job, and works again (bullmq#3183)", async () => {
+test("a worker whose event loop was blocked for longer than the TTL does not finish the job, and works again (bullmq#3183)", async () => {
   const { clock, events } = start();
   const gate = new AbortController();
   const first = world.work(
@@ -76,7 +76,7 @@ test("store rule 31: a worker whose event loop was blocked for longer than the T
   expect(await world.counts()).toEqual({ finished: 2 });
 });
 
-test("store rule 31: a healthy worker runs a job for an hour, and only once (pg-boss#238) @slow", async () => {
+test("a healthy worker runs a job for an hour, and only once (pg-boss#238) @slow", async () => {
   const { clock, members, events } = start();
   world.work((job) => new Promise((resolve) => clock.setTimer(3_600_000, () => resolve(job.id))));
   world.work(() => "other");
@@ -91,7 +91,7 @@ test("store rule 31: a healthy worker runs a job for an hour, and only once (pg-
   expect(events).toEqual(["started a 1", "done a 1 a"]);
 });
 
-test("store rule 31: the jobs of a worker that is killed run elsewhere after the TTL (graphile/worker#222)", async () => {
+test("the jobs of a worker that is killed run elsewhere after the TTL (graphile/worker#222)", async () => {
   const { clock, events } = start();
   const killed = world.work(forever);
   await world.enqueue("a", "b");
@@ -109,7 +109,7 @@ test("store rule 31: the jobs of a worker that is killed run elsewhere after the
   ]);
 });
 
-test("store rule 31: a worker whose event loop was blocked does not start a job that it has lost in the meantime", async () => {
+test("a worker whose event loop was blocked does not start a job that it has lost in the meantime", async () => {
   const { clock, members, events } = start();
   const blocked = world.work((job) => job.id);
   const finishes = finishesOf(blocked.client);
@@ -128,7 +128,7 @@ test("store rule 31: a worker whose event loop was blocked does not start a job 
   expect(finishes.flat().map(({ type }) => type)).toEqual(["returned", "done"]);
 });
 
-test("store rule 31: if the lease is lost, the signal aborts, the result changes nothing, and the worker registers again", async () => {
+test("if the lease is lost, the signal aborts, the result changes nothing, and the worker registers again", async () => {
   const { clock, members, events } = start();
   const reasons: unknown[] = [];
   const worker = world.work(async ({ signal, attempt }, tx) => {
@@ -157,7 +157,7 @@ test("store rule 31: if the lease is lost, the signal aborts, the result changes
   expect(await worker.ended).toBe("resolved");
 });
 
-test("store rule 31: handlers that ignore the loss of their jobs count towards the concurrency until they end", async () => {
+test("handlers that ignore the loss of their jobs count towards the concurrency until they end", async () => {
   const { clock, members } = start();
   let running = 0;
   let most = 0;
@@ -195,7 +195,7 @@ test("store rule 31: handlers that ignore the loss of their jobs count towards t
   expect(changes).toBe(1);
 });
 
-test("store rule 31: a worker that loses its lease before it is registered tries again", async () => {
+test("a worker that loses its lease before it is registered tries again", async () => {
   const { clock, members, events } = start();
   const worker = world.work((job) => job.id);
   members.fateOf = (call) => (call === "grant-lease" ? "done" : "lost");
@@ -209,7 +209,7 @@ test("store rule 31: a worker that loses its lease before it is registered tries
   expect(await worker.ended).toBe("resolved");
 });
 
-test("store rule 32: the writes of a handler take effect together with the end of the job, or not at all", async () => {
+test("the writes of a handler take effect together with the end of the job, or not at all", async () => {
   const { clock, events } = start();
   await world.configure({ maxAttempts: 2 });
   world.work((job, tx) => {

@@ -121,7 +121,7 @@ async function outcomeOf(seed: number): Promise<unknown> {
 const SEEDS = Array.from({ length: RUNS }, (_, at) => at + 1);
 
 test.each(SEEDS)(
-  "store rules 31, 32 and 58: each job is counted once, however workers are blocked, stopped and cut off (seed %i)",
+  "each job is counted once, however workers are blocked, stopped and cut off (seed %i)",
   async (seed) => {
     expect(await outcomeOf(seed)).toEqual({
       jobs: [],

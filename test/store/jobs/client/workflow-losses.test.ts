@@ -107,7 +107,7 @@ const failLate = async (s: StepContext) => {
   return s.attempt;
 };
 
-describe("store rule 64: after the signal of a step has aborted", () => {
+describe("after the signal of a step has aborted", () => {
   test.each([
     ["a step", (flow: Flow) => flow.step("copy", copy), "done"],
     [
@@ -140,7 +140,7 @@ describe("store rule 64: after the signal of a step has aborted", () => {
   });
 });
 
-describe("store rule 226: a stopping worker", () => {
+describe("a stopping worker", () => {
   test("finishes the running step, starts no other, and hands the workflow over without an attempt", async () => {
     const slow = gate();
     const main = async (flow: Flow) => {
@@ -193,7 +193,7 @@ const order = (options: StepOptions) => async (flow: Flow) => {
   await flow.step("second", (s) => (s.tx.increment("stock", -1), s.fail("no")), options);
 };
 
-describe("store rule 227: the writes of an undo", () => {
+describe("the writes of an undo", () => {
   test("take effect although its step has failed, unlike those of revertWrites", async () => {
     await deploy(order({ undo: refund, revertWrites: giveBack }));
     expect(await job()).toMatchObject({ state: "undone" });
@@ -229,7 +229,7 @@ describe("store rule 227: the writes of an undo", () => {
 
 const failOften = ({ attempt }: StepContext) => (attempt <= 11 ? provider("mail")() : 1);
 
-describe("store rule 228: an outage of a provider", () => {
+describe("an outage of a provider", () => {
   test("a step outlasts it for ten minutes, with pauses of at most a minute @slow", async () => {
     const times: number[] = [];
     await deploy((flow) => flow.step("mail", () => (times.push(db.now()), provider("mail")())));
@@ -309,7 +309,7 @@ const bad = (flow: Flow, name = "bad") => flow.step(name, provider(name), ONCE);
 const wrapped = (wrap: (cause: unknown) => unknown) => (flow: Flow) =>
   bad(flow).catch((cause: unknown) => Promise.reject(wrap(cause)));
 
-describe("store rule 229: the error of a step", () => {
+describe("the error of a step", () => {
   test.each([
     ["Promise.any", (flow: Flow) => Promise.any([bad(flow), bad(flow, "worse")])],
     ["a cause", wrapped((cause) => new Error("outer", { cause: new Error("inner", { cause }) }))],
@@ -339,7 +339,7 @@ const flaky = ({ attempt }: StepContext) => (attempt < 3 ? provider("flaky")() :
 
 const poll = (s: StepContext) => (log.push("poll"), s.retryAfter(1_000));
 
-describe("store rule 230: a step that the function has asked for", () => {
+describe("a step that the function has asked for", () => {
   test("runs in finally after flow.fail, also after a sleep and a crash", async () => {
     const main = async (flow: Flow) => {
       try {
@@ -499,7 +499,7 @@ const see = () => void log.push(storage.getStore());
 
 const seeTwice = ({ attempt }: StepContext) => (see(), attempt === 1 && provider("fails")());
 
-describe("store rule 231: the context of the caller", () => {
+describe("the context of the caller", () => {
   afterEach(() => storage.disable());
 
   test("reaches each attempt of a step, its revertWrites and its undo", async () => {
@@ -553,7 +553,7 @@ async function auction(flow: Flow, save: () => Promise<void>) {
   }
 }
 
-describe("store rule 219: a worker that looks late", () => {
+describe("a worker that looks late", () => {
   const CART = ["noise", "add", "add", "add", "checkout"];
 
   test.each([false, true])(
@@ -641,7 +641,7 @@ describe("store rule 219: a worker that looks late", () => {
   });
 });
 
-describe("store rule 221: a step that kills its process", () => {
+describe("a step that kills its process", () => {
   test("uses up the attempts of its job, although another branch makes progress @slow", async () => {
     const main = (flow: Flow) =>
       Promise.all([
@@ -656,7 +656,7 @@ describe("store rule 221: a step that kills its process", () => {
   });
 });
 
-describe("store rule 232: a wait until a moment", () => {
+describe("a wait until a moment", () => {
   test("ends at that moment, although the leader dies in between @slow", async () => {
     const at = new Date(db.now() + 60 * MINUTE_MS);
     await deploy((flow) =>
@@ -731,6 +731,6 @@ describe("store rule 232: a wait until a moment", () => {
   });
 });
 
-test("store rule 223: cron refuses a workflow, and names schedule", () => {
+test("cron refuses a workflow, and names schedule", () => {
   expect(() => db.cron("daily", "0 3 * * *", workflow(() => 1) as never)).toThrow("db.schedule");
 });

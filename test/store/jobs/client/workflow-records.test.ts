@@ -30,7 +30,7 @@ async function commandsOf(handler: JobHandler): Promise<readonly string[]> {
 const flowOf = (main: (flow: Flow) => unknown): JobHandler =>
   workflow((_, flow) => main(flow as Flow));
 
-test("store rule 213: the end of a step shares its record with the next start, and with the end of the job", async () => {
+test("the end of a step shares its record with the next start, and with the end of the job", async () => {
   const handler = flowOf(async (flow) => {
     for (const name of ["a", "b", "c"]) await flow.step(name, () => 1, { undo });
   });
@@ -43,7 +43,7 @@ test("store rule 213: the end of a step shares its record with the next start, a
   ]);
 });
 
-test("store rule 213: a step without an undo starts only when the previous result is recorded", async () => {
+test("a step without an undo starts only when the previous result is recorded", async () => {
   const { journals } = world.members.store.jobs;
   let recorded: unknown;
 
@@ -62,19 +62,19 @@ test.each<[string, (flow: Flow) => unknown, string]>([
   ["fails", (flow) => flow.fail("no"), "dead: "],
   ["catches its failure", (flow) => (async () => flow.fail("no"))().catch(undo), "dead: "],
   ["waits", (flow) => flow.receive("go"), "record: go started"],
-])("store rule 213: a function that %s records its last step first", async (_, rest, next) => {
+])("a function that %s records its last step first", async (_, rest, next) => {
   const commands = await commandsOf(flowOf((flow) => flow.step("a", undo).then(() => rest(flow))));
 
   expect(commands.slice(0, 2)).toEqual(["record: a done", next]);
 });
 
-test("store rule 213: a handler that calls a workflow gets its result only after the last record", async () => {
+test("a handler that calls a workflow gets its result only after the last record", async () => {
   const inner = flowOf((flow) => flow.step("a", () => 1));
 
   expect(await commandsOf((job, tx) => inner(job, tx))).toEqual(["record: a done", "done: "]);
 });
 
-test("store rule 225: a full journal keeps the result of a step if only the next start does not fit @slow", async () => {
+test("a full journal keeps the result of a step if only the next start does not fit @slow", async () => {
   const commands = await commandsOf(
     flowOf(async (flow) => {
       await Promise.all(Array.from({ length: 9_999 }, () => flow.step("fill", undo)));

@@ -82,7 +82,7 @@ function decline(): never {
   throw Object.assign(new RangeError("declined"), { code: 402, other: new Map() });
 }
 
-test("store rule 210: recorded steps do not run again, and get lists them with the waits", async () => {
+test("recorded steps do not run again, and get lists them with the waits", async () => {
   await deploy(async (flow) => [
     await flow.step("x", note("first")),
     await flow.step("x", note("second")),
@@ -101,7 +101,7 @@ test("store rule 210: recorded steps do not run again, and get lists them with t
   expect(log).toEqual(["first", "second"]);
 });
 
-test("store rule 212: a race keeps its winner, even if it needs more promises, and a step is added next to it @slow", async () => {
+test("a race keeps its winner, even if it needs more promises, and a step is added next to it @slow", async () => {
   const slow = gate();
   const main = async (flow: Flow): Promise<void> => {
     const loser = flow.step("slow", () => slow.opened);
@@ -118,7 +118,7 @@ test("store rule 212: a race keeps its winner, even if it needs more promises, a
   expect(log).toEqual(["fast", "fast", "fast"]);
 });
 
-test("store rule 213: the first attempt gets the same copies of results and errors as later ones", async () => {
+test("the first attempt gets the same copies of results and errors as later ones", async () => {
   await deploy(async (flow) => {
     log.push(await flow.step("copy", () => ({ absent: undefined })));
     await flow
@@ -132,7 +132,7 @@ test("store rule 213: the first attempt gets the same copies of results and erro
   await expectJob({ state: "done" });
 });
 
-test("store rule 214: a sleep of 30 days runs neither catch nor finally early, and takes no place", async () => {
+test("a sleep of 30 days runs neither catch nor finally early, and takes no place", async () => {
   await queue.enqueue(null, { id: "b" });
   await deploy(async (flow) => {
     try {
@@ -153,7 +153,7 @@ test("store rule 214: a sleep of 30 days runs neither catch nor finally early, a
   expect((await db.status()).commitIndex).toBeLessThan(60);
 });
 
-test("store rule 214: a sleep, a retry and a signal end next to a running step, which runs once", async () => {
+test("a sleep, a retry and a signal end next to a running step, which runs once", async () => {
   const long = gate();
   await deploy(async (flow) => {
     const step = flow.step("long", (s) => (log.push("long"), s.tx.increment("n"), long.opened));
@@ -172,7 +172,7 @@ test("store rule 214: a sleep, a retry and a signal end next to a running step, 
   expect(await valueOf("n")).toBe(1);
 });
 
-test("store rule 214: the worker warns if the function awaits other code next to a wait", async () => {
+test("the worker warns if the function awaits other code next to a wait", async () => {
   const other = gate();
   await deploy(async (flow) => {
     await Promise.race([flow.receive("yes"), flow.receive("no")]);
@@ -184,7 +184,7 @@ test("store rule 214: the worker warns if the function awaits other code next to
   expect([log, warnings]).toEqual([[], [expect.stringContaining("a promise of other code")]]);
 });
 
-test("store rule 215: a step has its own attempts, back-off and time limit @slow", async () => {
+test("a step has its own attempts, back-off and time limit @slow", async () => {
   const hang = ({ attempt, signal, tx }: StepContext): Promise<void> => {
     log.push(attempt);
     tx.increment("n");
@@ -202,7 +202,7 @@ test("store rule 215: a step has its own attempts, back-off and time limit @slow
   expect([log, await valueOf("n")]).toEqual([[1, 2, 3], undefined]);
 });
 
-test("store rule 215: a step that ignores its time limit keeps its place until it ends", async () => {
+test("a step that ignores its time limit keeps its place until it ends", async () => {
   const stuck = gate();
   await deploy((flow) =>
     flow.step("stuck", () => (log.push("run"), stuck.opened), { attemptTimeoutMs: 500 }),
@@ -214,7 +214,7 @@ test("store rule 215: a step that ignores its time limit keeps its place until i
   expect(log).toEqual(["run", "run"]);
 });
 
-test("store rule 215: the time limit of the job ends a function that waits for other code", async () => {
+test("the time limit of the job ends a function that waits for other code", async () => {
   await queue.configure({ attemptTimeoutMs: 500 });
   await deploy((flow) => undoable(flow, "pay").then(forever));
   await db.advance(5_000);
@@ -222,7 +222,7 @@ test("store rule 215: the time limit of the job ends a function that waits for o
   expect(log).toEqual(["pay"]);
 });
 
-test("store rule 216: flow.fail waits for running steps, undoes all in reverse order even if it is caught, and logs one line", async () => {
+test("flow.fail waits for running steps, undoes all in reverse order even if it is caught, and logs one line", async () => {
   const slow = gate();
   await deploy(async (flow) => {
     void flow.step("slow", () => slow.opened.then(() => 7), {
@@ -242,7 +242,7 @@ test("store rule 216: flow.fail waits for running steps, undoes all in reverse o
   expect(warnings).toEqual([expect.stringContaining('"a" of the queue "q" was undone: not paid')]);
 });
 
-test("store rule 216: a running step that awaits another one does not block the undo", async () => {
+test("a running step that awaits another one does not block the undo", async () => {
   const slow = gate();
   await deploy((flow) => {
     const first = flow.step("first", () => slow.opened);
@@ -255,12 +255,12 @@ test("store rule 216: a running step that awaits another one does not block the 
   expect((await queue.get("a"))?.state).toBe("undone");
 });
 
-test("store rule 216: flow.fail before the first step ends the job as undone", async () => {
+test("flow.fail before the first step ends the job as undone", async () => {
   await deploy((flow) => flow.fail("invalid"));
   await expect(queue.result("a")).rejects.toThrow("was undone: invalid");
 });
 
-test("store rule 216: cancel undoes a workflow that waits, which then accepts no signal", async () => {
+test("cancel undoes a workflow that waits, which then accepts no signal", async () => {
   await deploy(async (flow) => [await undoable(flow, "pay"), await flow.receive("go")]);
   await expectJob({ state: "delayed", dueAt: undefined });
   await queue.pause();
@@ -271,7 +271,7 @@ test("store rule 216: cancel undoes a workflow that waits, which then accepts no
   expect(log).toEqual(["pay", "undo pay"]);
 });
 
-test("store rule 216: revertWrites runs only if the writes of its step have taken effect", async () => {
+test("revertWrites runs only if the writes of its step have taken effect", async () => {
   const revertWrites = ({ tx }: StepContext, result: unknown): void => (
     log.push(result),
     tx.increment("n", -1)
@@ -292,7 +292,7 @@ test("store rule 216: revertWrites runs only if the writes of its step have take
 test.each([
   ["an exception", decline],
   ["a crash", forever],
-])("store rule 217: %s outside of a step undoes nothing, and redrive continues", async (_, bug) => {
+])("%s outside of a step undoes nothing, and redrive continues", async (_, bug) => {
   await queue.configure({ maxAttempts: 1 });
   await send("early", 5);
   await deploy((flow) => undoable(flow, "pay").then(bug));
@@ -302,7 +302,7 @@ test.each([
   expect([await queue.result("a"), log]).toEqual([5, ["pay"]]);
 });
 
-test("store rule 217: the errors of flow in a branch that is not awaited do not end the process, but others do @slow", () => {
+test("the errors of flow in a branch that is not awaited do not end the process, but others do @slow", () => {
   const program = `
     import { workflow } from "quorate";
     import { testCluster } from "quorate/testing";
@@ -326,7 +326,7 @@ test("store rule 217: the errors of flow in a branch that is not awaited do not 
   });
 });
 
-test("store rule 223: a schedule starts a workflow, which can sleep", async () => {
+test("a schedule starts a workflow, which can sleep", async () => {
   await queue.delete("a");
   await deploy((flow) => flow.sleep("nap", 1_000).then(() => flow.step("report", note("report"))));
   await db.schedule("daily", { everyMs: DAY_MS, queue: "q" });
@@ -334,7 +334,7 @@ test("store rule 223: a schedule starts a workflow, which can sleep", async () =
   expect(log).toContain("report");
 });
 
-test("store rule 218: signals arrive once and in order, and a repeated id is dropped", async () => {
+test("signals arrive once and in order, and a repeated id is dropped", async () => {
   for (const data of [1, 2]) expect(await queue.send("a", "s", data, { id: "hook" })).toBe(true);
   await deploy((flow) => Promise.all([flow.receive("s"), flow.receive("s"), flow.receive("s")]));
   await queue.send("a", "s", 3, { id: "hook" });
@@ -351,7 +351,7 @@ test.each([
   [990, ["sent", "none", "signal"]],
   [1_010, ["none", "sent", "sleep"]],
 ])(
-  "store rule 219: the log decides about a signal after %i ms with a limit of 1 s, although no worker runs",
+  "the log decides about a signal after %i ms with a limit of 1 s, although no worker runs",
   async (afterMs, expected) => {
     await deploy(async (flow) => {
       const race = Promise.race([flow.sleep("t", 1_000).then(() => "sleep"), flow.receive("t")]);
@@ -368,7 +368,7 @@ test.each([
   },
 );
 
-test("store rule 220: a transaction or a command sends a typed signal, or fails as a whole", async () => {
+test("a transaction or a command sends a typed signal, or fails as a whole", async () => {
   const typed = db.queue(orders);
   void typed.work(
     workflow(async (order, flow) => {
@@ -401,7 +401,7 @@ test("store rule 220: a transaction or a command sends a typed signal, or fails 
 
 const awaitPayment = (flow: Flow) => flow.receive("paid", { timeoutMs: 60_000 });
 
-test("store rule 220: a dead letter keeps a signal for redrive, so a bug does not make it miss its time limit", async () => {
+test("a dead letter keeps a signal for redrive, so a bug does not make it miss its time limit", async () => {
   await deploy(awaitPayment);
   await deploy(decline);
   await send("other");
@@ -422,7 +422,7 @@ const book = ({ tx, attempt }: StepContext): number => {
   return attempt;
 };
 
-test("store rule 221: a command or a write that is refused fails only the attempt of its step", async () => {
+test("a command or a write that is refused fails only the attempt of its step", async () => {
   await db.put("text", "t");
   await deploy((flow) =>
     Promise.all([flow.step("book", book, { maxAttempts: 3 }), flow.step("other", note("other"))]),
@@ -433,7 +433,7 @@ test("store rule 221: a command or a write that is refused fails only the attemp
   expect([await valueOf("shop/counts/n"), await valueOf("n"), log]).toEqual([1, 1, ["other"]]);
 });
 
-test("store rule 221: a workflow survives more crashes than it has attempts, if it records in between", async () => {
+test("a workflow survives more crashes than it has attempts, if it records in between", async () => {
   for (let last = 0; last <= 4; last += 1) {
     await deploy(async (flow) => {
       for (let at = 0; at < 4; at += 1)
@@ -447,7 +447,7 @@ test("store rule 221: a workflow survives more crashes than it has attempts, if 
   expect([await valueOf("n"), log]).toEqual([4, []]);
 });
 
-test("store rule 221: the records of one turn share a log entry", async () => {
+test("the records of one turn share a log entry", async () => {
   await deploy(async (flow) => {
     const before = await flow.step("before", async () => (await db.put("k", 1)).index);
     await Promise.all(Array.from({ length: 100 }, (_, at) => undoable(flow, `${at}`)));
@@ -456,7 +456,7 @@ test("store rule 221: the records of one turn share a log entry", async () => {
   expect(await queue.result("a")).toBe(3);
 });
 
-test("store rule 223: a workflow that waits keeps its key and its data, and empty leaves it alone", async () => {
+test("a workflow that waits keeps its key and its data, and empty leaves it alone", async () => {
   await deploy((flow) => flow.receive("go"));
   await queue.enqueue(null, { id: "b", key: "k" });
   await db.advance(0);
@@ -464,7 +464,7 @@ test("store rule 223: a workflow that waits keeps its key and its data, and empt
   await expectJob({ state: "delayed", data: null });
 });
 
-test("store rule 225: results of 256 KiB are read in pages, and a step with another result does not run again @slow", async () => {
+test("results of 256 KiB are read in pages, and a step with another result does not run again @slow", async () => {
   const largest = "x".repeat(256 * 1024 - 2);
   await deploy(async (flow) => {
     const results = [largest, largest, `${largest}x`, new Map()].map((value: unknown) =>
@@ -486,7 +486,7 @@ test("store rule 225: results of 256 KiB are read in pages, and a step with anot
   expect(log).toHaveLength(4);
 });
 
-test("store rule 225: a workflow with more than 10,000 entries aborts its steps, and is a dead letter that says so @slow", async () => {
+test("a workflow with more than 10,000 entries aborts its steps, and is a dead letter that says so @slow", async () => {
   await deploy((flow) =>
     Promise.all([
       flow.step("endless", ({ signal }) =>
@@ -500,7 +500,7 @@ test("store rule 225: a workflow with more than 10,000 entries aborts its steps,
   );
 });
 
-test("store rule 225: invalid, large and too many signals are rejected @slow", async () => {
+test("invalid, large and too many signals are rejected @slow", async () => {
   for (const name of ["", "a#2", "x".repeat(65), "\ud800"])
     await expect(send(name)).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
   await expect(send("s", "x".repeat(16_383))).rejects.toMatchObject({ code: "RAFT_TOO_LARGE" });
@@ -513,7 +513,7 @@ test("store rule 225: invalid, large and too many signals are rejected @slow", a
   await expectJob({ state: "done" });
 });
 
-test("store rule 225: flow refuses invalid arguments, calls inside a step, and calls after the end", async () => {
+test("flow refuses invalid arguments, calls inside a step, and calls after the end", async () => {
   let kept: Flow | undefined;
   const attempt = (call: () => unknown): void => {
     try {

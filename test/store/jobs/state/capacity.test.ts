@@ -30,7 +30,7 @@ test.each([
   ["a", ["b", "none"]],
   [undefined, ["a", "b"]],
 ])(
-  "store rule 127: 1,000 dead letters of the group %s stop only this group @slow",
+  "1,000 dead letters of the group %s stop only this group @slow",
   async (group, others) => {
     const store = new QueueStore();
     await addLetters(store, group, 1_000);
@@ -49,7 +49,7 @@ test.each<StoreCommand>([
   { type: "remove-queue", queue: "q" },
   { ...CONFIGURE, maxDeadLetters: 3 },
 ])(
-  "store rule 127: a group that a lower limit has stopped continues after $type",
+  "a group that a lower limit has stopped continues after $type",
   async (command) => {
     const store = new QueueStore();
     await addLetters(store, "a", 2);
@@ -65,7 +65,7 @@ test.each<StoreCommand>([
   },
 );
 
-test("store rule 127: a queue stops at ten times the limit of a group, unless its total limit is set", async () => {
+test("a queue stops at ten times the limit of a group, unless its total limit is set", async () => {
   const store = new QueueStore();
   await store.store.apply({ ...CONFIGURE, maxDeadLetters: 1 });
   for (let group = 0; group < 10; group += 1) await addLetters(store, `g${group}`, 1);
@@ -78,7 +78,7 @@ test("store rule 127: a queue stops at ten times the limit of a group, unless it
   expect(await store.running(worker)).toEqual(["a", "b", "none"]);
 });
 
-test("store rule 83: the leader warns about a stopped group", async () => {
+test("the leader warns about a stopped group", async () => {
   const store = new QueueStore();
   await store.store.apply({ ...CONFIGURE, maxDeadLetters: 2 });
   await addLetters(store, "a", 2);
@@ -90,7 +90,7 @@ test("store rule 83: the leader warns about a stopped group", async () => {
   expect(lines.join()).toMatch(/has 2 dead letters.*stopped groups: 1.*From 20 on/);
 });
 
-test("store rule 128: a refusal names the configured limit, and null selects the default", async () => {
+test("a refusal names the configured limit, and null selects the default", async () => {
   const store = new QueueStore();
   await store.store.apply({ ...CONFIGURE, maxWaiting: 3 });
   await addJobs(store);

@@ -15,7 +15,7 @@ const LOST = expect.stringMatching(/^the process \d+@host that ran the job has d
 
 const REFUSED = 'tx.increment("text") was refused: the value of the key has another type';
 
-test("store rule 29: a job runs again until its handler returns", async () => {
+test("a job runs again until its handler returns", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a");
@@ -30,7 +30,7 @@ test("store rule 29: a job runs again until its handler returns", async () => {
   expect(await store.status()).toMatchObject({ finished: 1, dead: 0, delayed: 0, running: 0 });
 });
 
-test("store rule 29: a job that fails too often becomes a dead letter, and can run again", async () => {
+test("a job that fails too often becomes a dead letter, and can run again", async () => {
   const store = new QueueStore();
   await store.configure({ maxAttempts: 2 });
   const worker = await store.worker();
@@ -49,7 +49,7 @@ test("store rule 29: a job that fails too often becomes a dead letter, and can r
   expect(await store.store.apply(redrive)).toMatchObject({ status: "redriven", count: 0 });
 });
 
-test("store rules 30 and 33: a job that kills its process at every attempt becomes a dead letter (sidekiq#4069, bullmq#3282)", async () => {
+test("a job that kills its process at every attempt becomes a dead letter (sidekiq#4069, bullmq#3282)", async () => {
   const store = new QueueStore();
   await store.configure({ maxAttempts: 3, maxMs: 1_000 });
   await store.enqueue("a");
@@ -64,7 +64,7 @@ test("store rules 30 and 33: a job that kills its process at every attempt becom
   expect(await store.dead()).toMatchObject([{ id: "a", reason: LOST, attempt: 3 }]);
 });
 
-test("store rule 31: a worker that was blocked for longer than its TTL cannot finish the job that another one runs (bullmq#3183)", async () => {
+test("a worker that was blocked for longer than its TTL cannot finish the job that another one runs (bullmq#3183)", async () => {
   const store = new QueueStore();
   const blocked = await store.worker({ lease: await store.grant(2_000) });
   await store.enqueue("a");
@@ -79,7 +79,7 @@ test("store rule 31: a worker that was blocked for longer than its TTL cannot fi
   expect(await store.done(other, 1)).toBe("lost");
 });
 
-test("store rule 31: a worker keeps a job for as long as its lease lasts (pg-boss#238)", async () => {
+test("a worker keeps a job for as long as its lease lasts (pg-boss#238)", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ lease: await store.grant(15_000) });
   const idle = await store.worker();
@@ -93,7 +93,7 @@ test("store rule 31: a worker keeps a job for as long as its lease lasts (pg-bos
   expect(await store.done(worker, 1)).toBe("ok");
 });
 
-test("store rule 31: the jobs of a killed worker run elsewhere after the TTL, and none at a worker that is lost at the same moment (graphile/worker#222)", async () => {
+test("the jobs of a killed worker run elsewhere after the TTL, and none at a worker that is lost at the same moment (graphile/worker#222)", async () => {
   const store = new QueueStore();
   const [first, second] = [await store.grant(2_000), await store.grant(2_000)];
   const killed = [await store.worker({ lease: first }), await store.worker({ lease: second })];
@@ -111,7 +111,7 @@ test("store rule 31: the jobs of a killed worker run elsewhere after the TTL, an
   ]);
 });
 
-test("store rule 32: the writes of a job take effect with its end, or not at all", async () => {
+test("the writes of a job take effect with its end, or not at all", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.store.apply({ type: "put", key: "text", value: "" });
@@ -133,7 +133,7 @@ test("store rule 32: the writes of a job take effect with its end, or not at all
   expect(await store.running(worker)).toEqual(["b"]);
 });
 
-test("store rule 9: a watch gets the writes of a job although a later job in the same command is refused", async () => {
+test("a watch gets the writes of a job although a later job in the same command is refused", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.store.apply({ type: "put", key: "text", value: "" });
@@ -178,7 +178,7 @@ test("a refused job does not affect the ends before and after it in the same com
   expect(await store.status()).toMatchObject({ finished: 2, delayed: 1, running: 1 });
 });
 
-test("store rule 33: a query for dead letters waits for the next one, and can be continued", async () => {
+test("a query for dead letters waits for the next one, and can be continued", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   store.waits = true;
@@ -200,7 +200,7 @@ test("store rule 33: a query for dead letters waits for the next one, and can be
   expect(await store.query({ ...query, after: 1 })).toMatchObject({ position: 2, letters: [] });
 });
 
-test("store rule 34: a finished job that is not kept any more leaves only a counter (bull#840) @slow", async () => {
+test("a finished job that is not kept any more leaves only a counter (bull#840) @slow", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.configure({ keepJobs: 0 });
@@ -217,7 +217,7 @@ test("store rule 34: a finished job that is not kept any more leaves only a coun
   expect(await sizeAfter(1_000)).toBeLessThan(size + 50);
 });
 
-test("store rule 34: jobs that are forgotten before the next flush of a state on disk leave nothing to write (bull#840) @slow", async () => {
+test("jobs that are forgotten before the next flush of a state on disk leave nothing to write (bull#840) @slow", async () => {
   const { store, durable } = await storeOnDisk();
   const worker = await store.worker();
   await store.configure({ keepJobs: 0 });
@@ -248,7 +248,7 @@ test("a member asks for a flush after 131,072 parts of shared entries, even if t
   expect(durable?.unflushedBytes?.(0)).toBe(0);
 });
 
-test("store rule 34: a finished job on disk does not come back if another job has used its id", async () => {
+test("a finished job on disk does not come back if another job has used its id", async () => {
   const { store, durable } = await storeOnDisk();
   const worker = await store.worker();
   await store.enqueue("a");
@@ -283,7 +283,7 @@ async function runJobs(store: QueueStore, worker: WorkerId, jobs: number): Promi
   }
 }
 
-test("store rule 34: a queue with 1,000 dead letters starts no jobs until one of them is deleted", async () => {
+test("a queue with 1,000 dead letters starts no jobs until one of them is deleted", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 1 });
   for (let job = 1; job <= 1_001; job += 1) await store.enqueue(`${job}`);
@@ -294,7 +294,7 @@ test("store rule 34: a queue with 1,000 dead letters starts no jobs until one of
   expect(await store.running(worker)).toEqual(["1001"]);
 });
 
-test("store rule 34: dead letters are deleted in steps of 1,000, without those that are added in the meantime", async () => {
+test("dead letters are deleted in steps of 1,000, without those that are added in the meantime", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 3 });
   for (let job = 1; job <= 1_005; job += 1) await store.enqueue(`${job}`);

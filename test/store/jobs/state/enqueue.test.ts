@@ -13,7 +13,7 @@ function transaction(...then: readonly TransactionOperation[]) {
   return { type: "transaction", when: [], then, else: [] } as const;
 }
 
-test("store rule 51: a transaction that is not committed enqueues nothing", async () => {
+test("a transaction that is not committed enqueues nothing", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ queue: "r" });
   await store.store.apply({ type: "put", key: "text", value: "" });
@@ -32,7 +32,7 @@ test("store rule 51: a transaction that is not committed enqueues nothing", asyn
   expect(await store.running(worker)).toEqual(["a"]);
 });
 
-test("store rule 51: a published message reaches every queue that is subscribed at that moment", async () => {
+test("a published message reaches every queue that is subscribed at that moment", async () => {
   const store = new QueueStore();
   const subscribe = (queue: string, isSubscribed: boolean): Promise<unknown> =>
     store.store.apply({ type: "subscribe", topic: "t", queue, isSubscribed });

@@ -47,7 +47,7 @@ async function listed(store: QueueStore, state: JobState = "done"): Promise<stri
   return ids;
 }
 
-test("store rule 72: a queue keeps at least the last 10,000 jobs that end together, and exactly these after ten seconds @slow", async () => {
+test("a queue keeps at least the last 10,000 jobs that end together, and exactly these after ten seconds @slow", async () => {
   const { store, worker } = await start();
   const ids = idsUpTo(10_150);
   await run(store, worker, ids);
@@ -58,7 +58,7 @@ test("store rule 72: a queue keeps at least the last 10,000 jobs that end togeth
   expect(await listed(store)).toEqual(ids.slice(-10_000).toReversed());
 });
 
-test("store rule 72: large results are bounded by 32 MiB at once, and by a lower limit after ten seconds @slow", async () => {
+test("large results are bounded by 32 MiB at once, and by a lower limit after ten seconds @slow", async () => {
   const { store, worker } = await start();
   // With its id and its data, a job has 16 KiB.
   await run(store, worker, idsUpTo(2_100), `"${"ä".repeat(8_188)}"`);
@@ -69,7 +69,7 @@ test("store rule 72: large results are bounded by 32 MiB at once, and by a lower
   expect(await listed(store)).toHaveLength(256);
 });
 
-test("store rule 72: an idle cluster deletes the jobs of a day with eleven entries at most, and then writes nothing", async () => {
+test("an idle cluster deletes the jobs of a day with eleven entries at most, and then writes nothing", async () => {
   const { store, worker } = await start();
   for (const id of idsUpTo(100)) {
     await run(store, worker, [id]);
@@ -91,7 +91,7 @@ test("store rule 72: an idle cluster deletes the jobs of a day with eleven entri
   expect(entries).toBeLessThanOrEqual(11);
 });
 
-test("store rule 76: a query reads at most 1,000 jobs, also if none of them has the state @slow", async () => {
+test("a query reads at most 1,000 jobs, also if none of them has the state @slow", async () => {
   const store = new QueueStore();
   await add(store, idsUpTo(2_500));
   await store.enqueue("later", { delayMs: HOUR });
@@ -103,7 +103,7 @@ test("store rule 76: a query reads at most 1,000 jobs, also if none of them has 
   expect(await listed(store, "waiting")).toEqual(idsUpTo(2_500));
 });
 
-test("store rule 76: a list of finished jobs continues at its place if the id of its last job is used again", async () => {
+test("a list of finished jobs continues at its place if the id of its last job is used again", async () => {
   const { store, worker } = await start();
   await run(store, worker, ["a", "b", "c", "d"]);
   const query = { type: "jobs", queue: "q", state: "done", limit: 2 } as const;
@@ -118,7 +118,7 @@ test("store rule 76: a list of finished jobs continues at its place if the id of
   expect(await listed(store)).toEqual(["c", "d", "c", "b", "a"]);
 });
 
-test("store rule 72: deleting an id removes all of its finished jobs, and no others", async () => {
+test("deleting an id removes all of its finished jobs, and no others", async () => {
   const { store, worker } = await start();
   const ids = idsUpTo(250);
   for (const part of [["a"], ids, ["a"]]) await run(store, worker, part);
@@ -131,7 +131,7 @@ test("store rule 72: deleting an id removes all of its finished jobs, and no oth
   expect(await listed(store)).toEqual(ids.toReversed());
 });
 
-test("store rule 49: each kept job is found by its id, also after whole pages were deleted and the last one has filled again", async () => {
+test("each kept job is found by its id, also after whole pages were deleted and the last one has filled again", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   let claim = 0;

@@ -560,7 +560,7 @@ test("queues with many parked jobs start the same jobs as those arrays", async (
   );
 });
 
-test("store rule 376: a second take-over in a term wakes no job that an invalid row has parked, also in those arrays", async () => {
+test("a second take-over in a term wakes no job that an invalid row has parked, also in those arrays", async () => {
   const run = new Run();
   const parkedByRow = { type: "parked", reason: "x", isMismatch: false, isInvalidRow: true };
   const stateAfter = async (...actions: readonly object[]) => {

@@ -25,7 +25,7 @@ const write = (claim: number, after: number): JobEnd => ({
   operations: [{ type: "increment", key: "n", by: 1 }],
 });
 
-test("store rule 221: a record writes only once, and only while its claim holds", async () => {
+test("a record writes only once, and only while its claim holds", async () => {
   const { store, worker } = await start();
   const ends = [write(1, 0), write(1, 0), { type: "returned", claim: 1 } as const, write(1, 1)];
   expect(await store.finish(worker, ...ends)).toEqual(["ok", "lost", "ok", "lost"]);
@@ -40,7 +40,7 @@ test.each([
   [1, ["a"]],
   [2, []],
 ])(
-  "store rule 222: a job that has seen %i of 2 entries when it suspends leaves %j running",
+  "a job that has seen %i of 2 entries when it suspends leaves %j running",
   async (seen, running) => {
     const { store, worker } = await start();
     await store.finish(worker, recordOf(1));
@@ -50,7 +50,7 @@ test.each([
   },
 );
 
-test("store rule 222: a signal wakes a suspended job, but does not shorten its next back-off", async () => {
+test("a signal wakes a suspended job, but does not shorten its next back-off", async () => {
   const { store, worker } = await start();
   await store.finish(worker, recordOf(1), { type: "suspended", claim: 1, seen: 1 });
   await store.store.apply(SIGNAL);
@@ -84,7 +84,7 @@ test.each<[string, JobEnd, StoreCommand]>([
     DEAD,
     { type: "delete-dead-letters", queue: "q", withProgress: true, after: 0 },
   ],
-])("store rule 224: nothing is left of the journal of a job that %s", async (_, end, command) => {
+])("nothing is left of the journal of a job that %s", async (_, end, command) => {
   const { store, worker } = await start();
   const count = async (): Promise<unknown> => {
     const { counts } = await overviewOf(() => store.store.machine.snapshot());
@@ -98,7 +98,7 @@ test.each<[string, JobEnd, StoreCommand]>([
   expect(await count()).toEqual([0, 0, 0]);
 });
 
-test("store rule 225: a journal takes 16 MiB, and more while it is undone", async () => {
+test("a journal takes 16 MiB, and more while it is undone", async () => {
   const { store, worker } = await start();
   const entries = [{ kind: "step", name: "s", type: "done", value: "1".repeat(2 ** 18) } as const];
   const record = (claim: number, after: number) =>
@@ -117,7 +117,7 @@ function childOf(claim: number, after: number, id: string, delayMs = 0): JobEnd 
   return { ...recordOf(claim), after, entries };
 }
 
-test("store rule 291: the results of children have three times the room of steps, and no limit while their parent is undone", async () => {
+test("the results of children have three times the room of steps, and no limit while their parent is undone", async () => {
   const { store, worker } = await start({ ...STORE_BOUNDS, journalBytes: 1000 });
   const statuses: string[] = [];
   for (const at of [0, 1, 2, 3]) {
@@ -130,7 +130,7 @@ test("store rule 291: the results of children have three times the room of steps
   expect(await store.finish(worker, { ...recordOf(6), after: 4 })).toEqual(["ok"]);
 });
 
-test("store rule 294: a full queue stops growing although each child leaves a grandchild in it", async () => {
+test("a full queue stops growing although each child leaves a grandchild in it", async () => {
   const { store, worker } = await start({ ...STORE_BOUNDS, surplusJobs: 2 });
   await store.enqueue("b", { delayMs: 1000 });
   await store.store.apply({ type: "configure-queue", queue: "q", maxWaiting: 1 });
@@ -141,7 +141,7 @@ test("store rule 294: a full queue stops growing although each child leaves a gr
   expect(await store.jobs()).toMatchObject([{ id: "a" }, { id: "b" }, { id: "g0" }, { id: "g1" }]);
 });
 
-test("store rule 294: a queue that takes no more children still takes grandchildren", async () => {
+test("a queue that takes no more children still takes grandchildren", async () => {
   const { store, worker } = await start({ ...STORE_BOUNDS, surplusJobs: 1 });
   await store.finish(worker, childOf(1, 0, "child"));
   for (const id of ["x", "y"]) await store.enqueue(id, { delayMs: 1000 });
@@ -162,7 +162,7 @@ async function entriesOf(store: QueueStore, id: number) {
   return (await store.query({ type: "journal", id, after: 0, wait: false })).entries;
 }
 
-test("store rule 295: a restart keeps the unread signals, and those that came after the worker has looked (cschleiden/go-workflows#493)", async () => {
+test("a restart keeps the unread signals, and those that came after the worker has looked (cschleiden/go-workflows#493)", async () => {
   const { store, worker } = await start();
   for (const data of ["1", "2", "3"]) await store.store.apply({ ...SIGNAL, data, id: data });
   await store.finish(worker, restarted(1, 2, [1]));
@@ -170,7 +170,7 @@ test("store rule 295: a restart keeps the unread signals, and those that came af
   expect(await entriesOf(store, 2)).toMatchObject([{ value: "2" }, { value: "3" }]);
 });
 
-test("store rule 295: a restart keeps the ids of the last 1,000 signals", async () => {
+test("a restart keeps the ids of the last 1,000 signals", async () => {
   const { store, worker } = await start();
   for (let count = 0; count < 1002; count += 1) {
     await store.store.apply({ ...SIGNAL, id: String(count) });
@@ -180,7 +180,7 @@ test("store rule 295: a restart keeps the ids of the last 1,000 signals", async 
   expect(await entriesOf(store, 3)).toMatchObject([{ id: "1" }]);
 });
 
-test("store rule 224: a journal is read from any position, however its entries share records", async () => {
+test("a journal is read from any position, however its entries share records", async () => {
   const { store, worker } = await start();
   const lengths = Array.from({ length: 60 }, (_, at) => (at % 23 === 5 ? 5000 : at));
   const entries = lengths.map(
@@ -194,7 +194,7 @@ test("store rule 224: a journal is read from any position, however its entries s
   }
 });
 
-test("store rule 224: a job that has only got a signal leaves no history", async () => {
+test("a job that has only got a signal leaves no history", async () => {
   const { store, worker } = await start();
   await store.store.apply(SIGNAL);
   await store.finish(worker, DONE);

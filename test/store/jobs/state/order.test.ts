@@ -13,7 +13,7 @@ async function finishAll(store: QueueStore, worker: WorkerId): Promise<void> {
   );
 }
 
-test("store rule 40: jobs with the same key run one at a time and in order, and other keys are not affected", async () => {
+test("jobs with the same key run one at a time and in order, and other keys are not affected", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.enqueue("a", { key: "k" });
@@ -28,7 +28,7 @@ test("store rule 40: jobs with the same key run one at a time and in order, and 
   expect(await store.running(worker)).toEqual(["d", "e", "c"]);
 });
 
-test("store rule 40: a retry keeps its place, and a dead letter lets the next job run (graphile/worker#254)", async () => {
+test("a retry keeps its place, and a dead letter lets the next job run (graphile/worker#254)", async () => {
   const store = new QueueStore();
   await store.configure({ maxAttempts: 2 });
   const worker = await store.worker();
@@ -44,7 +44,7 @@ test("store rule 40: a retry keeps its place, and a dead letter lets the next jo
   expect(await store.running(worker)).toEqual(["c"]);
 });
 
-test("store rule 40: jobs that become due at the same moment keep the order in which they were enqueued", async () => {
+test("jobs that become due at the same moment keep the order in which they were enqueued", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   const ids = ["j", "i", "h", "g", "f", "e", "d", "c", "b", "a"];
@@ -56,7 +56,7 @@ test("store rule 40: jobs that become due at the same moment keep the order in w
   }
 });
 
-test("store rule 41: a queue runs at most maxRunning jobs, however many workers there are", async () => {
+test("a queue runs at most maxRunning jobs, however many workers there are", async () => {
   const store = new QueueStore();
   await store.configure({ maxRunning: 5 });
   const workers = [await store.worker(), await store.worker(), await store.worker()];
@@ -71,7 +71,7 @@ test("store rule 41: a queue runs at most maxRunning jobs, however many workers 
   expect(await counts()).toEqual([3, 3, 2]);
 });
 
-test("store rule 41: no second has more starts than the rate limit allows, and the queue continues without other commands", async () => {
+test("no second has more starts than the rate limit allows, and the queue continues without other commands", async () => {
   const store = new QueueStore();
   await store.configure({ rateLimit: { max: 7, perMs: 1_000 } });
   const worker = await store.worker({ concurrency: 100 });
@@ -93,7 +93,7 @@ test("store rule 41: no second has more starts than the rate limit allows, and t
   expect(store.time).toBeLessThan(13_000);
 });
 
-test("store rule 42: higher priorities go first, but every eighth job is the oldest one (bullmq#2387)", async () => {
+test("higher priorities go first, but every eighth job is the oldest one (bullmq#2387)", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 0 });
   await store.enqueue("low", { priority: "low" });
@@ -111,7 +111,7 @@ test("store rule 42: higher priorities go first, but every eighth job is the old
   expect(order).toEqual([...high.slice(0, 7), "low", ...high.slice(7), "normal"]);
 });
 
-test("store rule 43: a queue that was idle for a minute begins with 8 jobs and doubles this limit every second", async () => {
+test("a queue that was idle for a minute begins with 8 jobs and doubles this limit every second", async () => {
   const store = new QueueStore();
   await store.configure({ maxRunning: 50 });
   const worker = await store.worker({ concurrency: 100 });
@@ -127,7 +127,7 @@ test("store rule 43: a queue that was idle for a minute begins with 8 jobs and d
   expect(await store.running(worker)).toHaveLength(50);
 });
 
-test("store rule 43: a queue begins with 8 jobs again after ten failures in a row", async () => {
+test("a queue begins with 8 jobs again after ten failures in a row", async () => {
   const store = new QueueStore();
   const worker = await store.worker({ concurrency: 20 });
   await store.pass(10_000);
@@ -141,7 +141,7 @@ test("store rule 43: a queue begins with 8 jobs again after ten failures in a ro
   expect(await store.running(worker)).toHaveLength(8);
 });
 
-test("store rule 44: jobs that failed together return at different times, after half of the back-off at the earliest (rails PR #31872) @slow", async () => {
+test("jobs that failed together return at different times, after half of the back-off at the earliest (rails PR #31872) @slow", async () => {
   const store = new QueueStore();
   await store.configure({ maxRunning: 10_000, baseMs: 10_000, maxMs: 15_000 });
   const worker = await store.worker({ concurrency: 1_000 });
@@ -170,7 +170,7 @@ test("store rule 44: jobs that failed together return at different times, after 
   expect(Math.max(...second)).toBeLessThanOrEqual(15_000);
 });
 
-test("store rule 45: a delayed job starts when it is due, although nothing else happens (bullmq#2466, kombu#337)", async () => {
+test("a delayed job starts when it is due, although nothing else happens (bullmq#2466, kombu#337)", async () => {
   const store = new QueueStore();
   const day = 86_400_000;
   const worker = await store.worker({ lease: await store.grant(day) });

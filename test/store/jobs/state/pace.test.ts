@@ -24,14 +24,14 @@ function newWorld(): WorkerWorld {
   return world;
 }
 
-test("store rule 46: a group with 600 jobs does not keep the job of another group waiting (bullmq#303)", async () => {
+test("a group with 600 jobs does not keep the job of another group waiting (bullmq#303)", async () => {
   const store = new QueueStore();
   for (let job = 0; job < 600; job += 1) await store.enqueue(`a${job}`, { group: "a" });
   await store.enqueue("b0", { group: "b" });
   expect(await runJobs(store, 4)).toEqual(["a0", "b0", "a1", "a2"]);
 });
 
-test("store rule 46: jobs without a group take turns like one group, and priorities and keys still count", async () => {
+test("jobs without a group take turns like one group, and priorities and keys still count", async () => {
   const store = new QueueStore();
   for (const id of ["x0", "x1", "x2"]) await store.enqueue(id);
   for (const id of ["a0", "a1"]) await store.enqueue(id, { group: "a", key: "k" });
@@ -40,7 +40,7 @@ test("store rule 46: jobs without a group take turns like one group, and priorit
   expect(await runJobs(store, 7)).toEqual(["high", "x0", "a0", "x1", "a1", "x2", "b0"]);
 });
 
-test("store rule 46: jobs of a group run in parallel, and a redriven job keeps its group", async () => {
+test("jobs of a group run in parallel, and a redriven job keeps its group", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   for (const id of ["b0", "b1"]) await store.enqueue(id, { group: "b" });
@@ -53,7 +53,7 @@ test("store rule 46: jobs of a group run in parallel, and a redriven job keeps i
   expect(await runJobs(store, 3)).toEqual(["x0", "b1", "x1"]);
 });
 
-test("store rule 46: replace sets the group of a job, and the job shows it until after its end", async () => {
+test("replace sets the group of a job, and the job shows it until after its end", async () => {
   const store = new QueueStore();
   for (const id of ["a", "b"]) await store.enqueue(id, { group: "old" });
   const replace = { key: "k", replace: true, nonce: undefined };
@@ -65,7 +65,7 @@ test("store rule 46: replace sets the group of a job, and the job shows it until
   expect((await store.query(query)).job).toMatchObject({ state: "done", group: "new" });
 });
 
-test("store rule 46: a group leaves no record when its last ready job has started or was deleted", async () => {
+test("a group leaves no record when its last ready job has started or was deleted", async () => {
   const store = new QueueStore();
   const hasGroup = async (): Promise<boolean> => {
     const chunks: Uint8Array[] = [];
@@ -79,7 +79,7 @@ test("store rule 46: a group leaves no record when its last ready job has starte
   expect(await hasGroup()).toBe(false);
 });
 
-test("store rule 47: a postponed job keeps its key and its attempts, and other jobs go on (bull#1546)", async () => {
+test("a postponed job keeps its key and its attempts, and other jobs go on (bull#1546)", async () => {
   const store = new QueueStore();
   await store.configure({ maxAttempts: 1 });
   const worker = await store.worker({ concurrency: 1 });
@@ -94,7 +94,7 @@ test("store rule 47: a postponed job keeps its key and its attempts, and other j
   expect(await store.claimed(worker)).toMatchObject([{ id: "a", attempt: 1 }]);
 });
 
-test("store rule 47: retryAfter discards the writes of the handler, and also counts if the handler throws afterwards", async () => {
+test("retryAfter discards the writes of the handler, and also counts if the handler throws afterwards", async () => {
   const world = newWorld();
   await world.configure({ maxAttempts: 1 });
   const times: number[] = [];
@@ -124,7 +124,7 @@ test.each([-1, Number.NaN, Infinity, "2"])(
   },
 );
 
-test("store rule 48: no window has more than max starts, a job does not wait much longer, and the state stays small @slow", async () => {
+test("no window has more than max starts, a job does not wait much longer, and the state stays small @slow", async () => {
   const limits = fc.record({
     max: fc.integer({ min: 1, max: 150 }),
     perMs: fc.constantFrom(1, 33, 1_000, 60_000, 86_400_000),
@@ -152,7 +152,7 @@ test("store rule 48: no window has more than max starts, a job does not wait muc
   );
 });
 
-test("store rule 48: a change of the rate limit takes effect at once, and setting it again does not reset the count", async () => {
+test("a change of the rate limit takes effect at once, and setting it again does not reset the count", async () => {
   const store = new QueueStore();
   const perDay = { max: 2, perMs: 86_400_000 };
   await store.configure({ rateLimit: perDay });

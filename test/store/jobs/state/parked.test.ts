@@ -16,7 +16,7 @@ const indexes = release.indexes.map((each) => ({
 const parked = (claim: number) =>
   ({ type: "parked", claim, reason: "r", isMismatch: false }) as const;
 
-test("store rule 374: a release that begins during an attempt wakes its job once", async () => {
+test("a release that begins during an attempt wakes its job once", async () => {
   const queues = new QueueStore();
   const worker = await queues.worker();
   await queues.enqueue("a");
@@ -31,7 +31,7 @@ test("store rule 374: a release that begins during an attempt wakes its job once
   expect(await queues.status()).toMatchObject({ parked: 1, running: 0 });
 });
 
-test("store rule 374: an index that becomes ready wakes parked jobs in bounded steps", async () => {
+test("an index that becomes ready wakes parked jobs in bounded steps", async () => {
   const queues = new QueueStore(undefined, { ...STORE_BOUNDS, jobsPerCommand: 2 });
   await queues.store.apply({ type: "put", key: "m/users/ann", value: { json: '{"mail":"a"}' } });
   await queues.store.apply({ type: "begin-release", release, indexes });
@@ -57,7 +57,7 @@ test("store rule 374: an index that becomes ready wakes parked jobs in bounded s
   }
 });
 
-test("store rule 371: busy workers that take turns do not keep a parked workflow from one of them", async () => {
+test("busy workers that take turns do not keep a parked workflow from one of them", async () => {
   const queues = new QueueStore();
   const [mismatched, fitting] = [
     await queues.worker({ concurrency: 1 }),

@@ -26,7 +26,7 @@ const numbers = (length: number): string[] => Array.from({ length }, (_, at) => 
 test.each([
   ["1,000 small dead letters", 1_200, "0", 1_000],
   ["1 MiB of large dead letters", 100, `"${"x".repeat(16_382)}"`, 64],
-])("store rule 79: one command redrives at most %s", async (_, total, data, count) => {
+])("one command redrives at most %s", async (_, total, data, count) => {
   const store = await withDeadLetters(numbers(total), data);
   const first = await store.store.apply(REDRIVE);
   expect(first).toEqual({ status: "redriven", count, replaced: [], after: count, until: total });
@@ -35,7 +35,7 @@ test.each([
   expect(await store.status()).toMatchObject({ dead: 0, waiting: total });
 });
 
-test("store rule 79: a job that dies again during a redrive is not redriven twice", async () => {
+test("a job that dies again during a redrive is not redriven twice", async () => {
   const store = await withDeadLetters(["a", "b"]);
   const worker = await store.worker();
   await store.store.apply({ ...REDRIVE, after: 0, until: 1 });
@@ -45,7 +45,7 @@ test("store rule 79: a job that dies again during a redrive is not redriven twic
   expect(await store.dead()).toMatchObject([{ id: "a" }]);
 });
 
-test("store rule 79: one command finds a dead letter by its id behind 1,000 others", async () => {
+test("one command finds a dead letter by its id behind 1,000 others", async () => {
   const store = await withDeadLetters(numbers(1_200));
   const id = (await store.dead()).at(-1)?.id;
   expect(await store.store.apply({ ...REDRIVE, id })).toMatchObject({ count: 1, after: 1_200 });

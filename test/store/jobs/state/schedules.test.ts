@@ -59,7 +59,7 @@ class ScheduledStore extends QueueStore {
   }
 }
 
-test("store rule 59: an occurrence adds one job, whose id is the name of the schedule and the time in UTC", async () => {
+test("an occurrence adds one job, whose id is the name of the schedule and the time in UTC", async () => {
   const store = new ScheduledStore();
   await store.schedule({ timeZone: "Europe/Berlin" });
   await store.lead("2030-01-01 00:00", "2030-01-01 01:29:59");
@@ -71,7 +71,7 @@ test("store rule 59: an occurrence adds one job, whose id is the name of the sch
   expect(await store.ids()).toEqual(["s/2030-01-01T01:30Z", "s/2030-01-02T01:30Z"]);
 });
 
-test("store rule 59: each occurrence adds one job while ten processes declare the schedule in a crash loop (bullmq#2876)", async () => {
+test("each occurrence adds one job while ten processes declare the schedule in a crash loop (bullmq#2876)", async () => {
   const store = new ScheduledStore();
   const times = ["02:28", "02:29:59", "02:30", "02:30:01", "02:31", "02:32"];
   for (const time of times) {
@@ -82,7 +82,7 @@ test("store rule 59: each occurrence adds one job while ten processes declare th
   expect(await store.ids()).toEqual(minutes.map((minute) => `s/2030-01-01T02:${minute}Z`));
 });
 
-test("store rule 59: an occurrence that two leaders have found due adds one job", async () => {
+test("an occurrence that two leaders have found due adds one job", async () => {
   const store = new ScheduledStore();
   const worker = await store.worker();
   await store.schedule();
@@ -97,7 +97,7 @@ test("store rule 59: an occurrence that two leaders have found due adds one job"
   expect(await store.status()).toMatchObject({ finished: 1, waiting: 0 });
 });
 
-test("store rule 59: an occurrence adds no second job if the wall clock is set back", async () => {
+test("an occurrence adds no second job if the wall clock is set back", async () => {
   const store = new ScheduledStore();
   const worker = await store.worker();
   await store.schedule({ cron: "10,20,30 2 * * *" });
@@ -111,7 +111,7 @@ test("store rule 59: an occurrence adds no second job if the wall clock is set b
 });
 
 test.each(["12:05", "20:00"])(
-  "store rule 87: a schedule goes on after all clocks have shown %s for a moment",
+  "a schedule goes on after all clocks have shown %s for a moment",
   async (wrong) => {
     const store = new ScheduledStore();
     const worker = await store.worker();
@@ -125,7 +125,7 @@ test.each(["12:05", "20:00"])(
   },
 );
 
-test("store rule 59: an occurrence adds one job if the schedule changes while the leader proposes it", async () => {
+test("an occurrence adds one job if the schedule changes while the leader proposes it", async () => {
   const store = new ScheduledStore();
   await store.schedule();
   await store.lead("2030-01-01 00:00");
@@ -143,7 +143,7 @@ test("store rule 59: an occurrence adds one job if the schedule changes while th
   expect(await store.ids()).toEqual(["s/2030-01-01T02:30Z"]);
 });
 
-test("store rule 60: a schedule that is declared again without changes stays as it is", async () => {
+test("a schedule that is declared again without changes stays as it is", async () => {
   const store = new ScheduledStore();
   await store.schedule();
   await store.lead("2030-01-01 00:00");
@@ -166,7 +166,7 @@ test("a changed schedule does not occur at the times that have passed", async ()
   expect(await store.next()).toEqual(["2030-01-02T09:00"]);
 });
 
-test('store rule 62: with overlap "skip", an occurrence adds no job while the previous one waits, runs or is retried', async () => {
+test('with overlap "skip", an occurrence adds no job while the previous one waits, runs or is retried', async () => {
   const store = new ScheduledStore();
   await store.schedule({ cron: "* * * * *", overlap: "skip" });
   await store.lead("2030-01-01 00:00", "2030-01-01 00:01", "2030-01-01 00:02");
@@ -184,7 +184,7 @@ test('store rule 62: with overlap "skip", an occurrence adds no job while the pr
   expect(await store.ids()).toEqual(["s/2030-01-01T00:05Z"]);
 });
 
-test("store rule 63: after a day without a cluster, the latest missed occurrence adds one job if it is not too old", async () => {
+test("after a day without a cluster, the latest missed occurrence adds one job if it is not too old", async () => {
   const store = new ScheduledStore();
   await store.schedule({ name: "daily" });
   await store.schedule({ name: "hourly", cron: "15 * * * *" });
@@ -200,7 +200,7 @@ test("store rule 63: after a day without a cluster, the latest missed occurrence
   ]);
 });
 
-test("store rule 63: an occurrence is not lost if it was due during an election", async () => {
+test("an occurrence is not lost if it was due during an election", async () => {
   const store = new ScheduledStore();
   await store.schedule({ catchUpMs: 0 });
   await store.lead("2030-01-01 02:29:50", "2030-01-01 02:30:20");
@@ -362,7 +362,7 @@ test.each([
   [{ cron: "*/30 * * * * *" }, ["02:30:30Z", "02:31Z"]],
   [{ cron: undefined, everyMs: 22_500 }, ["02:30:22.500Z", "02:30:45Z"]],
 ])(
-  "store rule 80: with %j, each occurrence adds a job with an id of its own",
+  "with %j, each occurrence adds a job with an id of its own",
   async (times, expected) => {
     const store = new ScheduledStore();
     await store.schedule(times);
@@ -378,7 +378,7 @@ async function skipsOf(store: ScheduledStore): Promise<string> {
   return `${found?.skipped} ${reason} ${new Date(at).toISOString().slice(5, 10)}${full}`;
 }
 
-test("store rule 81: a schedule shows occurrences that overlap or are too late, also after a change", async () => {
+test("a schedule shows occurrences that overlap or are too late, also after a change", async () => {
   const store = new ScheduledStore();
   await store.schedule({ overlap: "skip" });
   await store.lead("2030-01-01 00:00", "2030-01-01 02:30");
@@ -392,7 +392,7 @@ test("store rule 81: a schedule shows occurrences that overlap or are too late, 
   expect(await skipsOf(store)).toBe("3 late 01-05");
 });
 
-test("store rule 49: an occurrence adds no job if its id is in use, and counts as skipped if the data differs", async () => {
+test("an occurrence adds no job if its id is in use, and counts as skipped if the data differs", async () => {
   const store = new ScheduledStore();
   const worker = await store.worker();
   await store.enqueue("s/2030-01-01T02:30Z", { data: "1" });

@@ -54,7 +54,7 @@ async function withSuspects(): Promise<QueueStore> {
 }
 
 test.each(["free", "held"])(
-  "store rule 311: a suspect does not go to a %s process whose lease is overdue",
+  "a suspect does not go to a %s process whose lease is overdue",
   async (state) => {
     const store = await withSuspects();
     await store.grant(2000);
@@ -78,7 +78,7 @@ test.each([
   { poison: ["poison"], queue: "q", maxAttempts: 2, durationMs: 300_000 },
   { poison: ["poison-1", "poison-2", "poison-3"], queue: "q", maxAttempts: 2, durationMs: 20_000 },
 ])(
-  "store rule 125, store rule 126: only $poison of the queue $queue dies, with $maxAttempts attempts and healthy jobs of $durationMs ms (bull#2188) @slow",
+  "only $poison of the queue $queue dies, with $maxAttempts attempts and healthy jobs of $durationMs ms (bull#2188) @slow",
   async ({ poison, queue, maxAttempts, durationMs }) => {
     const store = new QueueStore();
     const limits = { maxAttempts };
@@ -93,14 +93,14 @@ test.each([
   },
 );
 
-test("store rule 125: a job that kills its process does so twice more than it has attempts", async () => {
+test("a job that kills its process does so twice more than it has attempts", async () => {
   const store = new QueueStore();
   for (const id of ["poison", "healthy"]) await store.enqueue(id);
 
   expect(await runAll(store, 20_000)).toEqual([["poison"], 7]);
 });
 
-test("store rule 125: a job that was lost with others keeps all its attempts, and is not isolated yet", async () => {
+test("a job that was lost with others keeps all its attempts, and is not isolated yet", async () => {
   const store = new QueueStore();
   for (const id of ["a", "b"]) await store.enqueue(id);
 
@@ -110,7 +110,7 @@ test("store rule 125: a job that was lost with others keeps all its attempts, an
   expect(await store.claimed(await store.worker())).toMatchObject([again, again]);
 });
 
-test("store rule 125: all jobs die if they have only one attempt", async () => {
+test("all jobs die if they have only one attempt", async () => {
   const store = new QueueStore();
   await store.configure({ maxAttempts: 1 });
   for (const id of ["healthy", "poison"]) await store.enqueue(id);
@@ -118,7 +118,7 @@ test("store rule 125: all jobs die if they have only one attempt", async () => {
   expect(await runAll(store, 20_000)).toEqual([["healthy", "poison"], 1]);
 });
 
-test("store rule 125: the dead letter of a job with one attempt says that it may be innocent", async () => {
+test("the dead letter of a job with one attempt says that it may be innocent", async () => {
   const store = new QueueStore();
   for (const id of ["a", "b"]) await store.enqueue(id, { limits: { maxAttempts: 1 } });
 
@@ -130,7 +130,7 @@ test("store rule 125: the dead letter of a job with one attempt says that it may
   expect(await store.dead()).toMatchObject([{ reason }, { reason }]);
 });
 
-test("store rule 126: a suspect waits for the jobs of one process, while other processes go on", async () => {
+test("a suspect waits for the jobs of one process, while other processes go on", async () => {
   const store = await withSuspects();
   const [worker, sibling] = await startProcess(store);
   await store.enqueue("old", { queue: "r" });
@@ -148,7 +148,7 @@ test("store rule 126: a suspect waits for the jobs of one process, while other p
   expect(await running()).toEqual([["a"], [], [], ["new"]]);
 });
 
-test("store rule 126: handlers that never end hold a process for at most a minute at a time", async () => {
+test("handlers that never end hold a process for at most a minute at a time", async () => {
   const store = await withSuspects();
   const [worker, sibling] = await startProcess(store);
   await store.enqueue("endless", { queue: "r" });
@@ -163,7 +163,7 @@ test("store rule 126: handlers that never end hold a process for at most a minut
   expect(await store.running(sibling)).toEqual(["endless", "next"]);
 });
 
-test("store rule 126: other jobs do not use up the start for which a suspect waits", async () => {
+test("other jobs do not use up the start for which a suspect waits", async () => {
   const store = await withSuspects();
   await store.configure({ maxRunning: 1 });
   const [worker, sibling] = await startProcess(store);
@@ -177,7 +177,7 @@ test("store rule 126: other jobs do not use up the start for which a suspect wai
   expect(await store.running(worker)).toEqual(["a"]);
 });
 
-test("store rule 126: a suspect starts after a minute, although its queue runs many jobs and none of them has finished", async () => {
+test("a suspect starts after a minute, although its queue runs many jobs and none of them has finished", async () => {
   const store = await withSuspects();
   const worker = await store.worker({ concurrency: 20 });
   for (let job = 0; job < 8; job += 1) await store.enqueue(`endless-${job}`);
@@ -188,7 +188,7 @@ test("store rule 126: a suspect starts after a minute, although its queue runs m
   expect(await store.running(worker)).toContain("a");
 });
 
-test("store rule 126: while a suspect waits, other processes use a rate limit of one, and the suspect gets the next start", async () => {
+test("while a suspect waits, other processes use a rate limit of one, and the suspect gets the next start", async () => {
   const store = await withSuspects();
   await store.configure({ rateLimit: { max: 1, perMs: 1_000 } });
   const [worker, sibling] = await startProcess(store);
@@ -208,7 +208,7 @@ test("store rule 126: while a suspect waits, other processes use a rate limit of
   expect(running).toEqual([["a"], [], ["x", "y"]]);
 });
 
-test("store rule 126: other processes leave one start of a rate limit if it would still count at the end of the wait", async () => {
+test("other processes leave one start of a rate limit if it would still count at the end of the wait", async () => {
   const store = await withSuspects();
   await store.configure({ rateLimit: { max: 3, perMs: 60_000 } });
   const [worker, sibling] = await startProcess(store);
@@ -223,7 +223,7 @@ test("store rule 126: other processes leave one start of a rate limit if it woul
   expect(await store.running(worker)).toEqual(["a"]);
 });
 
-test("store rule 126: a suspect that postpones itself runs with others again, until its next loss with others", async () => {
+test("a suspect that postpones itself runs with others again, until its next loss with others", async () => {
   const store = await withSuspects();
   const worker = await store.worker();
   await store.pass(1_000);

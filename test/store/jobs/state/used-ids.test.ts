@@ -1,4 +1,4 @@
-/** An id that a caller has given protects for the whole age limit of its queue (store rule 408). */
+/** An id that a caller has given protects for the whole age limit of its queue. */
 
 import { expect, test } from "vitest";
 import type { WorkerId } from "../../../../src/store/jobs/protocol/jobs.ts";
@@ -42,7 +42,7 @@ async function recordsOfIds({ store }: Given): Promise<string> {
   return /used-id[\w-]*/.exec(String(Buffer.concat(chunks)))?.[0] ?? "none";
 }
 
-test("store rule 408: an id protects although 10,500 jobs have followed within seconds @slow", async () => {
+test("an id protects although 10,500 jobs have followed within seconds @slow", async () => {
   const given = await start();
   const { store } = given;
   await store.enqueue("order-7");
@@ -59,7 +59,7 @@ test("store rule 408: an id protects although 10,500 jobs have followed within s
   expect(await store.enqueue("order-7")).toBe("exists");
 });
 
-test("store rule 408: a repeat needs the same data, in any order of fields", async () => {
+test("a repeat needs the same data, in any order of fields", async () => {
   const { store } = await forgotten({ data: '{"a":1,"b":2}' });
   const job = { type: "enqueue", queue: "q", id: "order-7", nonce: "m" } as const;
 
@@ -71,7 +71,7 @@ test("store rule 408: a repeat needs the same data, in any order of fields", asy
 });
 
 test.each([1, 24, 72])(
-  "store rule 408: an id is free after an age limit of %i hours, and leaves no record",
+  "an id is free after an age limit of %i hours, and leaves no record",
   async (hours) => {
     const given = await forgotten();
     const { store } = given;
@@ -92,7 +92,7 @@ test.each([
   { type: "delete-job", queue: "q", id: "order-7" },
   { type: "remove-queue", queue: "q" },
 ] as const)(
-  "store rule 408: $type frees an id, and its next job has the whole age limit",
+  "$type frees an id, and its next job has the whole age limit",
   async (command) => {
     const given = await forgotten();
     const { store } = given;
@@ -108,11 +108,11 @@ test.each([
   },
 );
 
-test("store rule 408: a generated id leaves no record", async () => {
+test("a generated id leaves no record", async () => {
   expect(await recordsOfIds(await forgotten({ nonce: undefined }))).toBe("none");
 });
 
-test("store rule 408: format version 1 remembers no id, as in members that know no other", async () => {
+test("format version 1 remembers no id, as in members that know no other", async () => {
   const given = await forgotten({}, 1);
 
   expect([await recordsOfIds(given), await given.store.enqueue("order-7")]).toEqual([

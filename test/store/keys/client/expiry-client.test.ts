@@ -7,7 +7,7 @@ import { startSolo } from "../../support/world.ts";
 import { INVALID } from "../../../../src/store/protocol/results.ts";
 import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 
-test("store rules 2 and 7: a key expires in an idle cluster, which then writes nothing @slow", async () => {
+test("a key expires in an idle cluster, which then writes nothing @slow", async () => {
   const { cluster, clock, node } = await startSolo();
   const client = Client.connect(cluster.clientOptions());
   await clock.settle(client.waitForLeader());

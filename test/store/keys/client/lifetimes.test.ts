@@ -26,7 +26,7 @@ async function minutesLeft(db: Client, key: string): Promise<number | undefined>
   return expiresInMs && Math.round(expiresInMs / MINUTE);
 }
 
-test("store rule 160: get, range and increment tell the rest of a lifetime, also in an idle cluster and after an election", async () => {
+test("get, range and increment tell the rest of a lifetime, also in an idle cluster and after an election", async () => {
   await using db = await testCluster();
   await db.put("permanent", 1);
   await db.put("leased", 1, { lease: await db.grantLease() });
@@ -45,7 +45,7 @@ test("store rule 160: get, range and increment tell the rest of a lifetime, also
   expect(await db.get("window")).toEqual({ index: expect.any(Number) as unknown });
 });
 
-test("store rule 161: expire changes only the lifetime, of a permanent key and of one with a lease, too", async () => {
+test("expire changes only the lifetime, of a permanent key and of one with a lease, too", async () => {
   await using db = await testCluster();
   const lease = await db.grantLease();
   const written = await db.put("t/short", "a", { ttlMs: MINUTE });
@@ -64,7 +64,7 @@ test("store rule 161: expire changes only the lifetime, of a permanent key and o
   expect((await db.range()).entries).toEqual([]);
 });
 
-test("store rule 161: expire revives no key, and leaves no lifetime for a later one", async () => {
+test("expire revives no key, and leaves no lifetime for a later one", async () => {
   await using db = await testCluster();
   await db.put("expired", 1, { ttlMs: 10 });
   await db.advance(20);
@@ -76,7 +76,7 @@ test("store rule 161: expire revives no key, and leaves no lifetime for a later 
   expect(await db.get("expired")).toMatchObject({ value: "new" });
 });
 
-test("store rule 162: with keepTtl, each kind of write keeps the expiry of a key that exists, and gives ttlMs to a new one", async () => {
+test("with keepTtl, each kind of write keeps the expiry of a key that exists, and gives ttlMs to a new one", async () => {
   await using db = await testCluster();
   const keep = { keepTtl: true, ttlMs: 9 * MINUTE };
   const writes: ((key: string) => Promise<unknown>)[] = [
@@ -100,7 +100,7 @@ test("store rule 162: with keepTtl, each kind of write keeps the expiry of a key
   }
 });
 
-test("store rule 162: a compare-and-set with keepTtl that deletes its key leaves no lifetime behind", async () => {
+test("a compare-and-set with keepTtl that deletes its key leaves no lifetime behind", async () => {
   await using db = await testCluster();
   await db.put("key", 1, { ttlMs: MINUTE });
 
@@ -117,7 +117,7 @@ test.each<[Step[], number | undefined]>([
   [["plain", "keep"], undefined],
   [["delete", "keep"], 3],
   [["keep", "plain"], undefined],
-])("store rule 162: a command with the writes %j leaves a lifetime of %s", async (steps, left) => {
+])("a command with the writes %j leaves a lifetime of %s", async (steps, left) => {
   await using db = await testCluster({ modules: [codes] });
   await db.put("codes/all/key", 0, { ttlMs: MINUTE });
 

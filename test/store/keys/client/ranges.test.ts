@@ -38,7 +38,7 @@ async function keysOf(entries: AsyncIterable<{ readonly key: string }>): Promise
   return keys;
 }
 
-test("store rule 164: the pages of a client, a table and a query have exactly the selected keys", async () => {
+test("the pages of a client, a table and a query have exactly the selected keys", async () => {
   await using db = await testCluster({ modules: [shop] });
   const all = [...new Set(await fc.sample(text, { numRuns: 150, seed: 1 }))]
     .filter(Boolean)
@@ -74,7 +74,7 @@ test("store rule 164: the pages of a client, a table and a query have exactly th
   );
 });
 
-test("store rule 164: scan goes through all pages, also if large values end them early", async () => {
+test("scan goes through all pages, also if large values end them early", async () => {
   await using db = await testCluster({ modules: [shop] });
   const keys = Array.from({ length: 1200 }, (_, n) => String(n).padStart(4, "0"));
   const stored = keys.map((key) => BASE + key);
@@ -87,7 +87,7 @@ test("store rule 164: scan goes through all pages, also if large values end them
   await expect(keysOf(db.scan({ limit: 5 } as never))).rejects.toThrow("limit is not an option");
 });
 
-test("store rule 165: deletePrefix deletes all keys with the prefix in parts, and no others", async () => {
+test("deletePrefix deletes all keys with the prefix in parts, and no others", async () => {
   await using db = await testCluster();
   const keys = Array.from({ length: 2100 }, (_, n) => `user/7/${n}`);
   await fill(db, [...keys, "user/7", "user/70/a", "other/a"]);
@@ -102,7 +102,7 @@ test("store rule 165: deletePrefix deletes all keys with the prefix in parts, an
   expect(await keysOf(db.scan())).toEqual(["user/7", "user/70/a"]);
 });
 
-test("store rule 165: if deletePrefix fails after its first part, the error says so, and its outcome is unknown", async () => {
+test("if deletePrefix fails after its first part, the error says so, and its outcome is unknown", async () => {
   await using db = await testCluster();
   const keys = Array.from({ length: 4000 }, (_, n) => `user/${n}`);
   await fill(db, keys);
@@ -117,7 +117,7 @@ test("store rule 165: if deletePrefix fails after its first part, the error says
   expect(await deleting).toMatchObject({ code: "RAFT_STOPPED", outcome: "unknown", message });
 });
 
-test("store rule 166: a watch without the state delivers an empty state, and then the changes", async () => {
+test("a watch without the state delivers an empty state, and then the changes", async () => {
   await using db = await testCluster();
   const { index } = await db.put("t/old", 1);
   const events = db.table("t").watch({ state: false });

@@ -49,7 +49,7 @@ async function sum(tx: TransactionClient, between?: () => void): Promise<number>
   return Number(a) + Number(await tx.get("b"));
 }
 
-test("store rule 16: a function returns only if all values that it read were current at one log index", async () => {
+test("a function returns only if all values that it read were current at one log index", async () => {
   const { clock, cluster, client } = await setUpAccounts();
   const sums: number[] = [];
   const call = client.transaction(async (tx) => {
@@ -62,7 +62,7 @@ test("store rule 16: a function returns only if all values that it read were cur
   await client.close();
 });
 
-test("store rule 16: a function that finds no value for a key returns only if this was so when the others were current", async () => {
+test("a function that finds no value for a key returns only if this was so when the others were current", async () => {
   const { clock, cluster, client } = await setUpAccounts();
   const then = [
     { type: "put", key: "a", value: 100 },
@@ -77,7 +77,7 @@ test("store rule 16: a function that finds no value for a key returns only if th
   await client.close();
 });
 
-test("store rule 16: a function throws an error only if all values that it read were current at one log index", async () => {
+test("a function throws an error only if all values that it read were current at one log index", async () => {
   const setup = await setUpAccounts();
   const { clock, cluster, client } = setup;
   const errors: Error[] = [];
@@ -95,7 +95,7 @@ test("store rule 16: a function throws an error only if all values that it read 
   await client.close();
 });
 
-test("store rule 16: the writes of a function take effect only if all values that it read are still current", async () => {
+test("the writes of a function take effect only if all values that it read are still current", async () => {
   const setup = await setUpAccounts();
   const { clock, cluster, client } = setup;
   let runs = 0;
@@ -113,7 +113,7 @@ test("store rule 16: the writes of a function take effect only if all values tha
   await client.close();
 });
 
-test("store rule 16: a function runs again until timeoutMs has passed, after growing waits", async () => {
+test("a function runs again until timeoutMs has passed, after growing waits", async () => {
   const { clock, cluster, client } = await setUpAccounts();
   const startedAt = clock.now();
   const runs: number[] = [];
@@ -379,7 +379,7 @@ async function buy(tx: TransactionClient): Promise<boolean> {
   return stock > 0;
 }
 
-test("store rule 16: functions of one client that conflict at a key run at most twice, and each stock is sold once @slow", async () => {
+test("functions of one client that conflict at a key run at most twice, and each stock is sold once @slow", async () => {
   const setup = await setUpAccounts();
   const { clock, client } = setup;
   let runs = 0;
@@ -434,7 +434,7 @@ function withTurn({ cluster, client }: Setup, during: () => unknown): Promise<vo
   });
 }
 
-test("store rule 16: a function that waits for its turn sees a write that was acknowledged before its call", async () => {
+test("a function that waits for its turn sees a write that was acknowledged before its call", async () => {
   const setup = await setUpAccounts();
   const { clock, cluster, client } = setup;
   let later: Promise<unknown> = Promise.resolve();
@@ -485,7 +485,7 @@ test("a transaction that waits for its turn ends with its time limit and its sig
 const ACCOUNTS = ["a", "b", "c", "d"];
 
 test.each([1, 2, 3])(
-  "store rule 16: concurrent transfers keep the total constant while the leader changes, with seed %i @slow",
+  "concurrent transfers keep the total constant while the leader changes, with seed %i @slow",
   async (seed) => {
     const random = seededRandom(seed);
     const cluster = await Cluster.start({
@@ -537,7 +537,7 @@ test.each([1, 2, 3])(
   },
 );
 
-test("store rule 16: the function runs again if another cluster has taken over between its reads", async () => {
+test("the function runs again if another cluster has taken over between its reads", async () => {
   const { clock, cluster, client } = await setUpAccounts();
   let runs = 0;
 

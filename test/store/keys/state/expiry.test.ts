@@ -13,7 +13,7 @@ import { TestStore, turnsUntil } from "../../support/test-store.ts";
 
 const put = (key: string, ttlMs?: number): KeyOperation => ({ type: "put", key, value: 1, ttlMs });
 
-test("store rule 1: a key exists for its TTL, although cluster time is rounded down", async () => {
+test("a key exists for its TTL, although cluster time is rounded down", async () => {
   const store = new TestStore();
   await store.apply(put("k", 100));
   store.time = 100;
@@ -22,7 +22,7 @@ test("store rule 1: a key exists for its TTL, although cluster time is rounded d
   expect(await store.apply({ type: "get", key: "k" })).toEqual({ status: "ok" });
 });
 
-test("store rule 3: a key that is due no longer exists for the command at the same log index", async () => {
+test("a key that is due no longer exists for the command at the same log index", async () => {
   const store = new TestStore();
   await store.apply(put("k", 100));
   store.time = 101;
@@ -40,7 +40,7 @@ test.each<[string, KeyOperation]>([
     "compare-and-set without a TTL",
     { type: "compare-and-set", key: "k", expected: { type: "value", value: 1 }, value: 2 },
   ],
-])("store rule 6: a %s makes a key permanent", async (_, operation) => {
+])("a %s makes a key permanent", async (_, operation) => {
   const store = new TestStore();
   await store.apply(put("k", 100));
   await store.apply(operation);
@@ -49,7 +49,7 @@ test.each<[string, KeyOperation]>([
   expect(store.get("k")).toBeDefined();
 });
 
-test("store rule 6: append and increment keep the expiry of a key", async () => {
+test("append and increment keep the expiry of a key", async () => {
   const store = new TestStore();
   await store.apply({ type: "put", key: "text", value: "a", ttlMs: 100 });
   await store.apply(put("number", 100));
@@ -96,7 +96,7 @@ test.each<[string, StoreCommand, string[]]>([
   ["put", put("k", 100), ["key-expiries", "keys"]],
   ["expire", { type: "expire", key: "k", ttlMs: 100 }, ["key-expiries"]],
   ["a transaction", transaction(put("k", 100)), ["key-expiries", "keys"]],
-])("store rule 161: %s extends a lifetime with one record", async (_, command, expected) => {
+])("%s extends a lifetime with one record", async (_, command, expected) => {
   const written: string[] = [];
   const tables = memoryTables();
   const open = tables.table.bind(tables);
@@ -120,7 +120,7 @@ test.each<[string, StoreCommand, string[]]>([
   expect(written).toEqual(expected);
 });
 
-test("store rule 161: nothing becomes due for a key whose lifetime is extended steadily", async () => {
+test("nothing becomes due for a key whose lifetime is extended steadily", async () => {
   const store = new TestStore();
   for (; store.time < 300; store.time += 20) {
     await store.apply(put("k", 100));
@@ -131,7 +131,7 @@ test("store rule 161: nothing becomes due for a key whose lifetime is extended s
   }
 });
 
-test("store rules 1, 88 and 161: only the last lifetime of a key counts, with any clocks, undone writes and snapshots @slow", async () => {
+test("only the last lifetime of a key counts, with any clocks, undone writes and snapshots @slow", async () => {
   const step = fc.record({
     action: fc.constantFrom("put", "put", "expire", "keep forever", "undo", "restore", "wait"),
     afterMs: fc.nat(3),
@@ -226,7 +226,7 @@ test("a command is proposed when a key is due, and once a minute while a key can
   expect(dueAt(1_000_000)).toBeUndefined();
 });
 
-test("store rule 7: after the last key with a TTL was deleted, one more command is proposed at most", async () => {
+test("after the last key with a TTL was deleted, one more command is proposed at most", async () => {
   const store = new TestStore();
   await store.apply(put("k", 1_000_000));
   await store.apply({ type: "delete", key: "k" });

@@ -19,7 +19,7 @@ async function snapshotOf({ machine }: TestStore): Promise<Buffer> {
   return Buffer.concat(chunks);
 }
 
-test("store rule 14: conditions see the state before a transaction, and operations see those before them", async () => {
+test("conditions see the state before a transaction, and operations see those before them", async () => {
   const store = new TestStore();
   const result = await run(store, {
     when: [
@@ -38,7 +38,7 @@ test("store rule 14: conditions see the state before a transaction, and operatio
   });
 });
 
-test("store rule 15: a conflict names the first condition that failed and the current value, and executes else", async () => {
+test("a conflict names the first condition that failed and the current value, and executes else", async () => {
   const store = new TestStore();
   await store.apply({ type: "put", key: "stock", value: 3 });
   const written = store.index;
@@ -60,7 +60,7 @@ test("store rule 15: a conflict names the first condition that failed and the cu
 });
 
 test.each(["then", "else"] as const)(
-  "store rule 15: a transaction that is aborted names the operation of %s that failed, and leaves nothing behind",
+  "a transaction that is aborted names the operation of %s that failed, and leaves nothing behind",
   async (branch) => {
     const [store, other] = [new TestStore(), new TestStore()];
     for (const each of [store, other]) {

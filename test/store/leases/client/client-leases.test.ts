@@ -20,7 +20,7 @@ async function start(): Promise<Setup> {
   return { clock, members, client, lease };
 }
 
-test("store rule 1: a lease lasts as long as the client renews it, with a command every third of the TTL", async () => {
+test("a lease lasts as long as the client renews it, with a command every third of the TTL", async () => {
   const { clock, members, client, lease } = await start();
   let renewals = 0;
   members.fateOf = () => {
@@ -36,7 +36,7 @@ test("store rule 1: a lease lasts as long as the client renews it, with a comman
   expect(client.clock.timers).toBe(0);
 });
 
-test("store rule 21: a holder whose renewal hangs for a minute stops before its lease ends (kubernetes#44887)", async () => {
+test("a holder whose renewal hangs for a minute stops before its lease ends (kubernetes#44887)", async () => {
   const { clock, members, lease } = await start();
   const grantedAt = clock.now() - 2;
   members.fateOf = () => "lost";
@@ -48,7 +48,7 @@ test("store rule 21: a holder whose renewal hangs for a minute stops before its 
   expect(members.isAlive(lease.id)).toBe(true);
 });
 
-test("store rule 21: the holder counts the TTL from the sending of a renewal, and not from its answer", async () => {
+test("the holder counts the TTL from the sending of a renewal, and not from its answer", async () => {
   const { clock, members, client, lease } = await start();
   const grantedAt = clock.now() - 2;
   client.answerMs = 4_000;
@@ -61,7 +61,7 @@ test("store rule 21: the holder counts the TTL from the sending of a renewal, an
   expect(lease.signal.aborted).toBe(true);
 });
 
-test("store rule 4: a lease that ends while its renewal is on the way is lost as soon as the answer arrives", async () => {
+test("a lease that ends while its renewal is on the way is lost as soon as the answer arrives", async () => {
   const { clock, members, lease } = await start();
   await clock.advance(4_000);
   await members.execute(() => members.store.endLease(lease.id));
@@ -72,7 +72,7 @@ test("store rule 4: a lease that ends while its renewal is on the way is lost as
   });
 });
 
-test("store rule 4: the answer to a renewal does not revive a lease that the client has given up", async () => {
+test("the answer to a renewal does not revive a lease that the client has given up", async () => {
   const { clock, members, client, lease } = await start();
   await clock.advance(4_000);
   members.fateOf = () => "late";
@@ -85,7 +85,7 @@ test("store rule 4: the answer to a renewal does not revive a lease that the cli
   expect(client.clock.timers).toBe(0);
 });
 
-test("store rule 21: a lease is lost at once for a process that was blocked, even if no timer has run", async () => {
+test("a lease is lost at once for a process that was blocked, even if no timer has run", async () => {
   const { clock, client, lease } = await start();
   const own = client.leases.own(new Scope(client.clock));
   await clock.advance(2);
@@ -109,7 +109,7 @@ test("a process that was blocked reads the answer to its renewal before it gives
   expect(lease.signal.aborted).toBe(false);
 });
 
-test("store rule 21: a client whose clock stood still notices the end of its lease with the next renewal", async () => {
+test("a client whose clock stood still notices the end of its lease with the next renewal", async () => {
   const { clock, members, client, lease } = await start();
   await members.passAlone(3_600_000);
   expect(lease.signal.aborted).toBe(false);
@@ -119,7 +119,7 @@ test("store rule 21: a client whose clock stood still notices the end of its lea
   expect(members.isAlive(next.id)).toBe(true);
 });
 
-test("store rule 24: a lease survives 8 seconds without a leader", async () => {
+test("a lease survives 8 seconds without a leader", async () => {
   const { clock, members, lease } = await start();
   for (let change = 0; change < 20; change += 1) {
     members.stopLeader();

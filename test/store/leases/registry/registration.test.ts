@@ -16,7 +16,7 @@ function start(): Setup {
   return { clock, members, client: new TestClient(members) };
 }
 
-test("store rule 26: an instance is removed at once when its client is closed", async () => {
+test("an instance is removed at once when its client is closed", async () => {
   const { clock, members, client } = start();
   void client.register("thumbnails", { address: "10.0.0.7:80" });
   await clock.advance(60_000);
@@ -28,7 +28,7 @@ test("store rule 26: an instance is removed at once when its client is closed", 
   expect(client.clock.timers).toBe(0);
 });
 
-test("store rule 26: an instance that is killed is removed after the TTL (eureka-js-client#123)", async () => {
+test("an instance that is killed is removed after the TTL (eureka-js-client#123)", async () => {
   const { clock, members, client } = start();
   void client.register("thumbnails", { address: "10.0.0.7:80" });
   await clock.advance(10);
@@ -39,7 +39,7 @@ test("store rule 26: an instance that is killed is removed after the TTL (eureka
   expect(members.valueOf(KEY)).toBeUndefined();
 });
 
-test("store rule 27: an instance whose process was blocked for longer than the TTL is registered again (moleculer PR #918)", async () => {
+test("an instance whose process was blocked for longer than the TTL is registered again (moleculer PR #918)", async () => {
   const { clock, members, client } = start();
   void client.register("thumbnails", { address: "10.0.0.7:80" });
   await clock.advance(10);
@@ -55,7 +55,7 @@ test("store rule 27: an instance whose process was blocked for longer than the T
   expect(members.valueOf(KEY)).toBe(0);
 });
 
-test("store rule 27: an instance is registered again after a long time without a leader", async () => {
+test("an instance is registered again after a long time without a leader", async () => {
   const { clock, members, client } = start();
   void client.register("thumbnails", { address: "10.0.0.7:80" });
   await clock.advance(10);
@@ -67,7 +67,7 @@ test("store rule 27: an instance is registered again after a long time without a
 });
 
 test.each([16_000, 120_000])(
-  "store rule 27: instances stay listed at every moment after %i ms without a leader, and the old lease ends",
+  "instances stay listed at every moment after %i ms without a leader, and the old lease ends",
   async (outageMs) => {
     const { clock, members, client } = start();
     const keys = [KEY, KEY.replace(":80", ":81")];

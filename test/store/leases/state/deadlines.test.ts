@@ -54,7 +54,7 @@ const action = fc.oneof(
   { weight: 1, arbitrary: fc.record({ type: fc.constant("restore" as const) }) },
 );
 
-test("store rule 3: Deadlines returns what is due in the same order as a sorted array @slow", async () => {
+test("Deadlines returns what is due in the same order as a sorted array @slow", async () => {
   await fc.assert(
     fc.property(
       fc.array(action, { maxLength: 40, size: "max" }),
@@ -86,7 +86,7 @@ test("store rule 3: Deadlines returns what is due in the same order as a sorted 
   );
 });
 
-test("store rule 7: without deadlines, the next one is never", async () => {
+test("without deadlines, the next one is never", async () => {
   const deadlines = listIn();
   expect(deadlines.next).toBe(Infinity);
   const only = { time: 5, id: "1" } as const;
@@ -149,7 +149,7 @@ function withSlowReads(): { deadlines: Deadlines; endReads: (error?: Error) => P
 }
 
 test.each([undefined, new Error("failed")])(
-  "store rule 315: no search waits for the table or misses a change, if the first read ends with %s",
+  "no search waits for the table or misses a change, if the first read ends with %s",
   async (error) => {
     const { deadlines, endReads } = withSlowReads();
 
@@ -165,7 +165,7 @@ test.each([undefined, new Error("failed")])(
   },
 );
 
-test("store rule 315: a search that overtakes the read in the background waits for it", async () => {
+test("a search that overtakes the read in the background waits for it", async () => {
   const { deadlines, endReads } = withSlowReads();
   for (let at = 0; at < 500; at += 1) await takeDue(deadlines, at);
   deadlines.set({ time: 700, id: "n" });

@@ -4,7 +4,7 @@ import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
 import type { Reference } from "../../../../src/store/leases/state.ts";
 import { Coordination } from "../../support/coordination.ts";
 
-test("store rule 1: a lease lasts for its TTL after it was renewed, although cluster time is rounded down", async () => {
+test("a lease lasts for its TTL after it was renewed, although cluster time is rounded down", async () => {
   const store = new Coordination();
   const lease = await store.grant(2_000);
   store.time = 1_000;
@@ -14,14 +14,14 @@ test("store rule 1: a lease lasts for its TTL after it was renewed, although clu
   expect(store.leases.get(lease)).toBeDefined();
 });
 
-test("store rule 2: a lease ends with the first command after its deadline", async () => {
+test("a lease ends with the first command after its deadline", async () => {
   const store = new Coordination();
   const lease = await store.grant(2_000);
   await store.pass(2_001);
   expect(store.leases.get(lease)).toBeUndefined();
 });
 
-test("store rule 3: a lease that is due ends before the command at the same log index is executed", async () => {
+test("a lease that is due ends before the command at the same log index is executed", async () => {
   const store = new Coordination();
   const lease = await store.grant(2_000);
   store.time = 2_001;
@@ -29,7 +29,7 @@ test("store rule 3: a lease that is due ends before the command at the same log 
   expect(attached).toBe("lost");
 });
 
-test("store rule 4: a renewal after the end of the lease is refused and revives nothing", async () => {
+test("a renewal after the end of the lease is refused and revives nothing", async () => {
   const store = new Coordination();
   const lease = await store.grant(2_000);
   store.time = 2_001;
@@ -38,7 +38,7 @@ test("store rule 4: a renewal after the end of the lease is refused and revives 
   expect(store.leases.deadlines.next).toBe(Infinity);
 });
 
-test("store rule 5: the end of a lease returns all that belongs to it, and nothing of other leases", async () => {
+test("the end of a lease returns all that belongs to it, and nothing of other leases", async () => {
   const store = new Coordination();
   const [lease, other] = [await store.grant(), await store.grant()];
   expect(store.leases.attach(lease, "lock", "1/a/b")).toBe("ok");

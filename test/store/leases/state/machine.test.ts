@@ -33,7 +33,7 @@ test.each([
   ["its deadline passes", 10_001, { type: "tick" }],
   ["a command ends it", 0, undefined],
 ] as const)(
-  "store rule 5: when %s, the keys, locks and waiting requests of a lease are released at one log index",
+  "when %s, the keys, locks and waiting requests of a lease are released at one log index",
   async (_, time, command) => {
     const store = new TestStore();
     const holder = await grant(store);
@@ -63,7 +63,7 @@ test.each([
   ["the same lease", 0],
   ["another lease that ends at the same time", 1],
 ])(
-  "store rule 17: a lock whose holder has ended is granted with a new token, although %s was waiting for it",
+  "a lock whose holder has ended is granted with a new token, although %s was waiting for it",
   async (_, other) => {
     const store = new TestStore();
     const leases = [await grant(store), await grant(store)];
@@ -80,7 +80,7 @@ test.each([
   },
 );
 
-test("store rule 4: a renewal after the end of a lease is refused, and one before it keeps its keys", async () => {
+test("a renewal after the end of a lease is refused, and one before it keeps its keys", async () => {
   const store = new TestStore();
   const lease = await grant(store);
   const renew = { type: "renew-lease", lease, lowestRequest: 1 } as const;

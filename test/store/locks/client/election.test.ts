@@ -48,7 +48,7 @@ function start(): { readonly clock: ManualClock; readonly members: FakeMembers }
   return { clock, members: new FakeMembers(clock) };
 }
 
-test("store rule 25: after 30 seconds without a leader, one of two candidates leads, and its function runs once (microsoft/etcd3#158)", async () => {
+test("after 30 seconds without a leader, one of two candidates leads, and its function runs once (microsoft/etcd3#158)", async () => {
   const { clock, members } = start();
   const [a, b] = [new Candidate(members, "a"), new Candidate(members, "b")];
   await clock.advance(1_000);
@@ -63,7 +63,7 @@ test("store rule 25: after 30 seconds without a leader, one of two candidates le
   expect(members.valueOf(KEY)).toBe(a.running === 1 ? "a" : "b");
 });
 
-test("store rule 25: the function is called again only after the previous call has ended", async () => {
+test("the function is called again only after the previous call has ended", async () => {
   const { clock, members } = start();
   const a = new Candidate(members, "a", 60_000);
   await clock.advance(1_000);

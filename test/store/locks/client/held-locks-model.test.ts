@@ -156,7 +156,7 @@ function tokenOf(lock: HeldLock): number | undefined {
   }
 }
 
-test("store rules 18, 20 and 22: no history of calls and faults gives a lock to two holders or leaves a place behind", async () => {
+test("no history of calls and faults gives a lock to two holders or leaves a place behind", async () => {
   await fc.assert(
     fc.property(fc.array(step, { maxLength: 60, size: "max" }), async (actions) => {
       const run = new Run();

@@ -39,7 +39,7 @@ function give({ members }: Setup, name: CallName, ...fates: readonly Fate[]): vo
 
 const tokenOf = (lock: HeldLock | undefined): unknown => lock?.token;
 
-test("store rule 17: a lock passes from client to client with rising tokens", async () => {
+test("a lock passes from client to client with rising tokens", async () => {
   const setup = start();
   const { a, b } = setup;
   const first = await soon(setup, a.lock().acquire());
@@ -53,7 +53,7 @@ test("store rule 17: a lock passes from client to client with rising tokens", as
   expect(await requestsOf(setup)).toEqual([]);
 });
 
-test("store rule 18: a semaphore has as many holders as permits, also in one client", async () => {
+test("a semaphore has as many holders as permits, also in one client", async () => {
   const setup = start();
   const { a, b } = setup;
   const first = await soon(setup, a.semaphore("gpu", 2).acquire());
@@ -72,7 +72,7 @@ test("readers share a lock, and tryAcquire returns undefined for a writer", asyn
   expect(await requestsOf(setup)).toHaveLength(2);
 });
 
-test("store rule 20: an acquire that times out leaves no place, even if the command arrives later (curator#566)", async () => {
+test("an acquire that times out leaves no place, even if the command arrives later (curator#566)", async () => {
   const setup = start();
   const { members, a, b } = setup;
   give(setup, "acquire", "late");
@@ -137,7 +137,7 @@ test("an acquire that shares the request for the lease still ends after its own 
   expect(codes).toEqual(["RAFT_TIMEOUT", "RAFT_TIMEOUT"]);
 });
 
-test("store rule 20: the release of a failed acquire is repeated until the members answer", async () => {
+test("the release of a failed acquire is repeated until the members answer", async () => {
   const setup = start();
   const { members, a, b } = setup;
   const held = await soon(setup, b.lock().acquire());
@@ -158,7 +158,7 @@ test("store rule 20: the release of a failed acquire is repeated until the membe
 });
 
 test.each(["grant-lease", "acquire", "request"] as const)(
-  "store rule 20: an acquire that is aborted together with the answer to %s leaves no place",
+  "an acquire that is aborted together with the answer to %s leaves no place",
   async (call) => {
     const setup = start();
     const { a, b } = setup;
@@ -186,7 +186,7 @@ test.each(["grant-lease", "acquire", "request"] as const)(
   },
 );
 
-test("store rule 20: an acquire that was never sent needs no release", async () => {
+test("an acquire that was never sent needs no release", async () => {
   const setup = start();
   const { members, a } = setup;
   await soon(setup, (await soon(setup, a.lock().acquire())).release());
@@ -201,7 +201,7 @@ test("store rule 20: an acquire that was never sent needs no release", async () 
   expect(a.clock.timers).toBe(0);
 });
 
-test("store rule 20: tryAcquire gets a lock that the same client has released before, even if the release is delayed", async () => {
+test("tryAcquire gets a lock that the same client has released before, even if the release is delayed", async () => {
   const setup = start();
   const { a } = setup;
   const lock = await soon(setup, a.lock().acquire());
@@ -210,7 +210,7 @@ test("store rule 20: tryAcquire gets a lock that the same client has released be
   expect(await soon(setup, a.lock().tryAcquire(), 2_000)).toBeDefined();
 });
 
-test("store rule 5: a client whose lease ends while it waits gets RAFT_OWNERSHIP_LOST, and the next one the lock (etcd#9921)", async () => {
+test("a client whose lease ends while it waits gets RAFT_OWNERSHIP_LOST, and the next one the lock (etcd#9921)", async () => {
   const setup = start();
   const { members, a, b } = setup;
   const c = new TestClient(members);
@@ -227,7 +227,7 @@ test("store rule 5: a client whose lease ends while it waits gets RAFT_OWNERSHIP
   expect(tokenOf(await soon(setup, next))).toBe(members.store.index);
 });
 
-test("store rule 22: an acquire that waits for longer than the TTL returns a valid lock (node-redlock#296)", async () => {
+test("an acquire that waits for longer than the TTL returns a valid lock (node-redlock#296)", async () => {
   const setup = start();
   const { a, b } = setup;
   const held = await soon(setup, b.lock().acquire());
@@ -240,7 +240,7 @@ test("store rule 22: an acquire that waits for longer than the TTL returns a val
   expect(lock.signal.aborted).toBe(false);
 });
 
-test("store rule 22: the token cannot be read after the lock is lost, even if the event loop was blocked", async () => {
+test("the token cannot be read after the lock is lost, even if the event loop was blocked", async () => {
   const setup = start();
   const { clock, a } = setup;
   const lock = await soon(setup, a.lock().acquire());
@@ -253,7 +253,7 @@ test("store rule 22: the token cannot be read after the lock is lost, even if th
   expect(lock.signal.reason).toMatchObject({ code: "RAFT_OWNERSHIP_LOST" });
 });
 
-test("store rule 22: an acquire whose process was blocked does not return the lost lock", async () => {
+test("an acquire whose process was blocked does not return the lost lock", async () => {
   const setup = start();
   const { clock, members, a, b } = setup;
   const held = await soon(setup, b.lock().acquire());
@@ -269,7 +269,7 @@ test("store rule 22: an acquire whose process was blocked does not return the lo
   expect(await requestsOf(setup)).toEqual([]);
 });
 
-test("store rule 22: a client whose lease has ended during a pause of its clock gets the lock with a new lease", async () => {
+test("a client whose lease has ended during a pause of its clock gets the lock with a new lease", async () => {
   const setup = start();
   const { members, a } = setup;
   const lock = a.lock();
@@ -279,7 +279,7 @@ test("store rule 22: a client whose lease has ended during a pause of its clock 
   expect(held.token).toBe(members.store.index);
 });
 
-test("store rule 22: a client that finds no leader for longer than the TTL gets the lock with a new lease", async () => {
+test("a client that finds no leader for longer than the TTL gets the lock with a new lease", async () => {
   const setup = start();
   const { clock, members, a } = setup;
   const lock = a.lock();
@@ -294,7 +294,7 @@ test("store rule 22: a client that finds no leader for longer than the TTL gets 
   expect(await requestsOf(setup)).toEqual(["l held"]);
 });
 
-test("store rule 23: the release of a lost lock resolves at once, and frees it if the members still have the lease", async () => {
+test("the release of a lost lock resolves at once, and frees it if the members still have the lease", async () => {
   const setup = start();
   const { clock, members, a } = setup;
   const lock = await soon(setup, a.lock().acquire());
@@ -308,7 +308,7 @@ test("store rule 23: the release of a lost lock resolves at once, and frees it i
   expect(await requestsOf(setup)).toEqual([]);
 });
 
-test("store rule 23: a release resolves when the lock is lost in the meantime", async () => {
+test("a release resolves when the lock is lost in the meantime", async () => {
   const setup = start();
   const { clock, members, a } = setup;
   const lock = await soon(setup, a.lock().acquire());
@@ -322,7 +322,7 @@ test("store rule 23: a release resolves when the lock is lost in the meantime", 
   expect(lock.signal.aborted).toBe(false);
 });
 
-test("store rule 23: run calls its function once, and resolves with the result after the release", async () => {
+test("run calls its function once, and resolves with the result after the release", async () => {
   const setup = start();
   const { a, b } = setup;
   let calls = 0;
@@ -338,7 +338,7 @@ test("store rule 23: run calls its function once, and resolves with the result a
   expect(await soon(setup, b.lock().tryAcquire())).toBeDefined();
 });
 
-test("store rule 23: run rejects with the error of the function, even if the lock is lost", async () => {
+test("run rejects with the error of the function, even if the lock is lost", async () => {
   const setup = start();
   const { clock, members, a } = setup;
   const isLost = a.lock().run(async ({ signal }) => {
@@ -354,7 +354,7 @@ test("store rule 23: run rejects with the error of the function, even if the loc
   expect(await requestsOf(setup)).toEqual([]);
 });
 
-test("store rule 23: run rejects with RAFT_OWNERSHIP_LOST if the lock was lost and the function has no error", async () => {
+test("run rejects with RAFT_OWNERSHIP_LOST if the lock was lost and the function has no error", async () => {
   const setup = start();
   const { clock, a } = setup;
   const ending = new AbortController();
@@ -372,7 +372,7 @@ test("store rule 23: run rejects with RAFT_OWNERSHIP_LOST if the lock was lost a
   ]);
 });
 
-test("store rule 24: a holder keeps its lock when the leader is killed (consul#1162)", async () => {
+test("a holder keeps its lock when the leader is killed (consul#1162)", async () => {
   const setup = start();
   const { clock, members, a, b } = setup;
   const lock = await soon(setup, a.lock().acquire());
@@ -389,7 +389,7 @@ test("store rule 24: a holder keeps its lock when the leader is killed (consul#1
   expect(tokenOf(await soon(setup, waiting))).toBeDefined();
 });
 
-test("store rule 24: a client keeps a new lock although the first renewal fails, however long it had no lock before", async () => {
+test("a client keeps a new lock although the first renewal fails, however long it had no lock before", async () => {
   for (const idleMs of [0, 7_000, 8_000, 13_000, 13_400, 20_000]) {
     const setup = start();
     const { clock, a } = setup;
@@ -402,7 +402,7 @@ test("store rule 24: a client keeps a new lock although the first renewal fails,
   }
 });
 
-test("store rule 22: all locks of a client are lost together, and later ones have a new lease", async () => {
+test("all locks of a client are lost together, and later ones have a new lease", async () => {
   const setup = start();
   const { clock, members, a } = setup;
   const locks = await soon(setup, Promise.all([a.lock("1").acquire(), a.lock("2").acquire()]));

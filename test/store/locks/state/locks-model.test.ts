@@ -101,7 +101,7 @@ test("Locks gives the same results as arrays that are searched, and has the same
   );
 });
 
-test("store rule 17: an exclusive holder has a higher token than all earlier holders of the lock", async () => {
+test("an exclusive holder has a higher token than all earlier holders of the lock", async () => {
   await fc.assert(
     fc.property(history, async (actions) => {
       const store = new Coordination();

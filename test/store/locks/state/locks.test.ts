@@ -23,7 +23,7 @@ const GONE: RequestState = { status: "gone" };
 const REFUSED: RequestState = { status: "refused" };
 const granted = (token: number): RequestState => ({ status: "granted", token });
 
-test("store rule 17: the token is the log index of the command that frees the lock", async () => {
+test("the token is the log index of the command that frees the lock", async () => {
   const [store, a, b] = await start();
   expect(await store.acquire(a)).toEqual(granted(store.index));
   expect(await store.acquire(b)).toEqual(WAITING);
@@ -31,7 +31,7 @@ test("store rule 17: the token is the log index of the command that frees the lo
   expect(store.locks.state(b)).toEqual(granted(store.index));
 });
 
-test("store rule 17: a resource that rejects lower tokens accepts all who share a lock, and none before them", async () => {
+test("a resource that rejects lower tokens accepts all who share a lock, and none before them", async () => {
   const [store, writer, a, b, last] = await start();
   const before = await store.acquire(writer);
   await store.release(writer);
@@ -45,7 +45,7 @@ test("store rule 17: a resource that rejects lower tokens accepts all who share 
   expect(store.locks.state(last)).toEqual(granted(store.index));
 });
 
-test("store rule 18: a semaphore grants nothing while all permits are held", async () => {
+test("a semaphore grants nothing while all permits are held", async () => {
   const [store, a, b, c] = await start();
   const options = { mode: "read", permits: 2 } as const;
   for (const each of [a, b, c]) await store.acquire(each, options);
@@ -58,7 +58,7 @@ test("store rule 18: a semaphore grants nothing while all permits are held", asy
   expect(store.locks.state(c).status).toBe("granted");
 });
 
-test("store rule 18: a lower number of permits revokes nothing, and a higher one admits those who wait", async () => {
+test("a lower number of permits revokes nothing, and a higher one admits those who wait", async () => {
   const [store, a, b, c, d] = await start();
   const statuses = (): string[] => [a, b, c, d].map((each) => store.locks.state(each).status);
   await store.acquire(a, { mode: "read", permits: 2 });
@@ -71,7 +71,7 @@ test("store rule 18: a lower number of permits revokes nothing, and a higher one
   expect(statuses()).toEqual(["gone", "granted", "granted", "granted"]);
 });
 
-test("store rule 19: waiting requests are served in order of arrival", async () => {
+test("waiting requests are served in order of arrival", async () => {
   const [store, a, b, c, d] = await start();
   for (const each of [a, c, d, b]) await store.acquire(each);
   for (const each of [a, c, d, b]) {
@@ -80,7 +80,7 @@ test("store rule 19: waiting requests are served in order of arrival", async () 
   }
 });
 
-test("store rule 19: a waiting writer blocks readers that arrive later, until it gives up", async () => {
+test("a waiting writer blocks readers that arrive later, until it gives up", async () => {
   const [store, reader, writer, late] = await start();
   await store.acquire(reader, { mode: "read" });
   await store.acquire(writer);
@@ -89,7 +89,7 @@ test("store rule 19: a waiting writer blocks readers that arrive later, until it
   expect(store.locks.state(late).status).toBe("granted");
 });
 
-test("store rule 20: a repeated acquire keeps its place and changes nothing", async () => {
+test("a repeated acquire keeps its place and changes nothing", async () => {
   const [store, a, b, c] = await start();
   const semaphore = { mode: "read", permits: 1 } as const;
   for (const each of [a, b, c]) await store.acquire(each, semaphore);
@@ -99,7 +99,7 @@ test("store rule 20: a repeated acquire keeps its place and changes nothing", as
   expect(store.locks.state(c)).toEqual(WAITING);
 });
 
-test("store rule 20: an acquire that arrives after its release leaves no place (curator#566)", async () => {
+test("an acquire that arrives after its release leaves no place (curator#566)", async () => {
   const [store, a, b] = await start();
   await store.release(a);
   expect(await store.acquire(a)).toEqual(REFUSED);
@@ -111,7 +111,7 @@ test("store rule 20: an acquire that arrives after its release leaves no place (
   expect(await restored.acquire({ ...a, request: 2 })).toEqual(granted(restored.index));
 });
 
-test("store rule 20: an acquire below the lowest open number is refused unless it has a place", async () => {
+test("an acquire below the lowest open number is refused unless it has a place", async () => {
   const [store, a, b] = await start();
   await store.acquire(a);
   await store.acquire(b);
@@ -121,7 +121,7 @@ test("store rule 20: an acquire below the lowest open number is refused unless i
   expect(await store.acquire({ ...b, request: 5 })).toEqual(WAITING);
 });
 
-test("store rule 5: the lock of a client that dies is granted to the next one after the TTL (redisson#4462)", async () => {
+test("the lock of a client that dies is granted to the next one after the TTL (redisson#4462)", async () => {
   const [store, a, b] = await start();
   await store.acquire(a, { mode: "read", permits: 1 });
   await store.acquire(b, { mode: "read", permits: 1 });
@@ -134,7 +134,7 @@ test("store rule 5: the lock of a client that dies is granted to the next one af
   expect(store.locks.state(b)).toEqual(granted(store.index));
 });
 
-test("store rule 5: a client whose lease ends while it waits does not get the lock (etcd#9921)", async () => {
+test("a client whose lease ends while it waits does not get the lock (etcd#9921)", async () => {
   const [store, a, b, c] = await start();
   for (const each of [a, b, c]) await store.acquire(each);
   await store.end(b.lease);
@@ -144,7 +144,7 @@ test("store rule 5: a client whose lease ends while it waits does not get the lo
   expect(await store.acquire(b)).toEqual({ status: "lost" });
 });
 
-test("store rule 5: leases that end together do not pass their locks to each other", async () => {
+test("leases that end together do not pass their locks to each other", async () => {
   const [store, a, b, c] = await start();
   // The lease ends first, and its second request is the next one in the queue.
   const again = { ...a, request: 2 };

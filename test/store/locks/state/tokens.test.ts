@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 import { StoreMachine } from "../../../../src/store/member/state-machine.ts";
 import { encodeCommand, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
 
-test("store rule 17: raised tokens outlast a snapshot, never fall, and follow the log index when it has passed them", async () => {
+test("raised tokens outlast a snapshot, never fall, and follow the log index when it has passed them", async () => {
   let machine = new StoreMachine();
   const apply = async (index: number, command: StoreCommand) =>
     (await machine.apply([{ index, term: 1, time: 0, payload: encodeCommand(command) }]))[0];

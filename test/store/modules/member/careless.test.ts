@@ -96,7 +96,7 @@ function done<Value>(promise: Promise<Value>): Promise<Value> {
   return world.cluster.clock.settle(promise).then(() => promise);
 }
 
-test("the member gets time of its own between slow commands and queries (embedding rule 9)", async () => {
+test("the member gets time of its own between slow commands and queries", async () => {
   const { slowCommand, slowQuery } = await start();
 
   await done(Promise.all([1, 2, 3].flatMap(() => [slowCommand(), slowQuery()])));
@@ -111,7 +111,7 @@ test.each([
   ["fastCommand", "slowAfterPromise"],
   ["fastQuery", "slowCommand"],
   ["fastQuery", "slowAfterTimer"],
-] as const)("a %s does not wait for every %s (embedding rule 19)", async (fast, slow) => {
+] as const)("a %s does not wait for every %s", async (fast, slow) => {
   const module = await start();
   await done(module.fastCommand());
   const slowCalls = Promise.all(Array.from({ length: 10 }, () => module[slow]()));
@@ -123,7 +123,7 @@ test.each([
   await done(slowCalls);
 });
 
-test("the member gets time of its own between the first calls of a query that is slow after a timer (embedding rule 19)", async () => {
+test("the member gets time of its own between the first calls of a query that is slow after a timer", async () => {
   const { slowAfterTimer } = await start();
 
   await done(Promise.all(Array.from({ length: 5 }, () => slowAfterTimer())));
@@ -132,7 +132,7 @@ test("the member gets time of its own between the first calls of a query that is
   expect(Math.min(...pauses())).toBeGreaterThanOrEqual(10);
 });
 
-test("the member gets time of its own between different queries that were slow after an await (embedding rule 19)", async () => {
+test("the member gets time of its own between different queries that were slow after an await", async () => {
   const { slowAfterPromise, slowAfterTimer, slowInParts } = await start();
   const all = [slowAfterPromise, slowAfterTimer, slowInParts];
   for (const query of all) await done(query());
@@ -145,7 +145,7 @@ test("the member gets time of its own between different queries that were slow a
 });
 
 test.each([50, 2000])(
-  "queries that only wait for %i ms soon run at the same time (embedding rule 19)",
+  "queries that only wait for %i ms soon run at the same time",
   async (ms) => {
     const { waiting } = await start();
     const startedAt = world.cluster.clock.now();
@@ -169,7 +169,7 @@ function repeat(callers: number, call: () => Promise<unknown>): void {
   for (let left = callers; left > 0; left -= 1) loop();
 }
 
-test("calls that wait for seconds do not hold up a further call of their query (embedding rule 19) @slow", async () => {
+test("calls that wait for seconds do not hold up a further call of their query @slow", async () => {
   const { waiting } = await start();
   repeat(50, () => waiting(4000));
 
@@ -177,7 +177,7 @@ test("calls that wait for seconds do not hold up a further call of their query (
 });
 
 test.each(["slowAfterPromise", "slowAfterTimer", "slowAfterRange"] as const)(
-  "an async query that only runs next to %s is not starved (embedding rule 19)",
+  "an async query that only runs next to %s is not starved",
   async (slow) => {
     const module = await start();
     repeat(5, () => module[slow]());
@@ -186,14 +186,14 @@ test.each(["slowAfterPromise", "slowAfterTimer", "slowAfterRange"] as const)(
   },
 );
 
-test("a query that blocks the member is not starved by other async queries (embedding rule 19) @slow", async () => {
+test("a query that blocks the member is not starved by other async queries @slow", async () => {
   const { waiting, slowAfterTimer } = await start();
   repeat(5, () => waiting(10));
 
   expect(await timeOf(5, () => slowAfterTimer())).toBeLessThan(2000);
 });
 
-test("calls that wait for seconds run together again after a stall of another cause (embedding rule 19) @slow", async () => {
+test("calls that wait for seconds run together again after a stall of another cause @slow", async () => {
   const { waiting } = await start();
   await done(Promise.all([waiting(4000), wait(1000).then(block)]));
 
@@ -202,13 +202,13 @@ test("calls that wait for seconds run together again after a stall of another ca
   expect(await timeOf(1, () => waiting(1))).toBeLessThan(1500);
 });
 
-test("queries go on after a stall even if the time limit is too short for a rest (embedding rule 19) @slow", async () => {
+test("queries go on after a stall even if the time limit is too short for a rest @slow", async () => {
   const { slowAfterPromise } = await start(10);
 
   expect(await timeOf(3, () => slowAfterPromise())).toBeLessThan(1000);
 });
 
-test("a fast query does not wait for a slow command after each range (embedding rule 19) @slow", async () => {
+test("a fast query does not wait for a slow command after each range @slow", async () => {
   const { slowCommand, manyRanges } = await start();
   const slowCalls = Promise.all(Array.from({ length: 10 }, () => slowCommand()));
   await world.cluster.clock.until(() => blocks.length > 0);
@@ -234,7 +234,7 @@ test("queries that wait for their turn are dropped when their client has gone", 
   expect(blocks.length).toBeLessThan(5);
 });
 
-test("a query that never ends leaves no timer when its member stops (embedding rule 17)", async () => {
+test("a query that never ends leaves no timer when its member stops", async () => {
   const { never } = await start();
   never().catch(() => undefined);
   await world.cluster.clock.advance(100);
@@ -244,7 +244,7 @@ test("a query that never ends leaves no timer when its member stops (embedding r
   expect(await world.stop()).toBe(0);
 });
 
-test("an async query that reads in a loop is interrupted at the time limit (embedding rule 9)", async () => {
+test("an async query that reads in a loop is interrupted at the time limit", async () => {
   const { poll } = await start();
   const before = world.cluster.clock.now();
 
@@ -254,7 +254,7 @@ test("an async query that reads in a loop is interrupted at the time limit (embe
   expect(world.cluster.clock.now() - before).toBeLessThan(250);
 });
 
-test("a command is only blamed for time in which the process has run (embedding rule 9)", async () => {
+test("a command is only blamed for time in which the process has run", async () => {
   const { run } = await start();
   const usage = vi.spyOn(process, "cpuUsage");
   usage.mockImplementation(() => ({ user: 1000 * usedCpuMs, system: 0 }));
@@ -270,7 +270,7 @@ test("a command is only blamed for time in which the process has run (embedding 
   expect(world.cluster.log.join()).toContain("careless.run has blocked this member");
 });
 
-test("a stack overflow within a read is no failure of the tables (embedding rule 4)", async () => {
+test("a stack overflow within a read is no failure of the tables", async () => {
   const { deepCommand, deepQuery } = await start();
 
   const results = await done(Promise.allSettled([deepCommand(), deepQuery()]));
@@ -278,7 +278,7 @@ test("a stack overflow within a read is no failure of the tables (embedding rule
   expect(results).toMatchObject([{ value: false }, { value: false }]);
 });
 
-test("a range that fails before the query awaits it is no unhandled rejection (embedding rule 4)", async () => {
+test("a range that fails before the query awaits it is no unhandled rejection", async () => {
   const { twoRanges } = await start();
   const unhandled: unknown[] = [];
   const note = (error: unknown): void => void unhandled.push(error);
@@ -290,7 +290,7 @@ test("a range that fails before the query awaits it is no unhandled rejection (e
   expect(unhandled).toEqual([]);
 });
 
-test("a promise that a command leaves behind does not end the thread (embedding rule 4) @slow", async () => {
+test("a promise that a command leaves behind does not end the thread @slow", async () => {
   const folder = await temporaryFolder();
   const file = join(folder, "modules.mjs");
   const source = `export const stray = {

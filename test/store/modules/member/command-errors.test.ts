@@ -36,11 +36,11 @@ test.each<[string, () => unknown, object]>([
   ["ZodError", () => z3.object({ user: z3.object({ age: z3.number() }) }).parse(data), { path }],
   ["ZodError", () => z.bigint().min(5n).parse(1n), { code: "too_small" }],
   ["ValiError", () => v.parse(v.pipe(v.string(), v.email()), "a"), { type: "email" }],
-])("store rule 173: a %s arrives with its issues: %#", async (name, fail, issue) => {
+])("a %s arrives with its issues: %#", async (name, fail, issue) => {
   for (const error of await errorsOf(fail)) expect(error).toMatchObject({ name, issues: [issue] });
 });
 
-test("store rule 173: a status arrives also if it is inherited, hidden or behind a getter @slow", async () => {
+test("a status arrives also if it is inherited, hidden or behind a getter @slow", async () => {
   // The package http-errors defines its classes in this way.
   class Inherited extends Error {}
   const fields = { status: 404, statusCode: 404, expose: true, code: "GONE", headers: { a: "b" } };
@@ -58,7 +58,7 @@ test("store rule 173: a status arrives also if it is inherited, hidden or behind
       expect(error).toMatchObject({ ...fields, errors: [fields] });
 });
 
-test("store rule 173: causes and the errors of an AggregateError arrive as errors, and other objects stay objects", async () => {
+test("causes and the errors of an AggregateError arrive as errors, and other objects stay objects", async () => {
   const root = Object.assign(new TypeError("root"), { code: "E_ROOT", at: new Date(5) });
   const lookalike = { name: "email", message: "is missing" };
 
@@ -81,7 +81,7 @@ test("store rule 173: causes and the errors of an AggregateError arrive as error
   }
 });
 
-test("store rule 173: an unserializable value is left out, and the rest of its field arrives", async () => {
+test("an unserializable value is left out, and the rest of its field arrives", async () => {
   const details: Record<string, unknown> = {
     id: 7,
     big: 1n,
@@ -97,7 +97,7 @@ test("store rule 173: an unserializable value is left out, and the rest of its f
     expect(Reflect.get(error, "details")).toEqual({ id: 7, list: [1, null, null, null, 2] });
 });
 
-test("store rule 173: large, deep and repeated fields are cut to 16 KiB, and small ones remain @slow", async () => {
+test("large, deep and repeated fields are cut to 16 KiB, and small ones remain @slow", async () => {
   let [doubled, cause]: unknown[] = [0, undefined];
   for (let level = 0; level < 1000; level += 1)
     [doubled, cause] = [[doubled, doubled], new Error("deep", { cause })];
@@ -132,7 +132,7 @@ function shopWith(Type: typeof Refusal) {
 }
 
 test.each(REFUSALS)(
-  "store rule 173: isRefusal recognizes a %o, whose command has no effect",
+  "isRefusal recognizes a %o, whose command has no effect",
   async (Type) => {
     const shop = shopWith(Type);
     await using db = await testCluster({ modules: [shop] });
@@ -152,7 +152,7 @@ test.each(REFUSALS)(
 );
 
 test.each(REFUSALS)(
-  "store rule 173: a workflow recognizes the %o of a step, also in a replay",
+  "a workflow recognizes the %o of a step, also in a replay",
   async (Type) => {
     const shop = shopWith(Type);
     await using db = await testCluster({ modules: [shop] });
@@ -176,7 +176,7 @@ test.each(REFUSALS)(
 const wide = (value: unknown) =>
   Object.fromEntries(Array.from({ length: 30 }, (_, at) => [at, value]));
 
-test("store rule 173: a refusal whose fields are too large is still recognized, and a lookalike is not", async () => {
+test("a refusal whose fields are too large is still recognized, and a lookalike is not", async () => {
   const lookalike = { name: "Refusal", code: "TAKEN", fields: {} };
 
   const large = await errorsOf(() => {

@@ -1,4 +1,4 @@
-/** A command must save the rows that it changes (store rule 407). */
+/** A command must save the rows that it changes. */
 
 import { expect, test } from "vitest";
 import { z } from "zod";
@@ -67,7 +67,7 @@ test.each<[string, Command]>([
     },
   ],
 ])(
-  "store rule 407: a command that changes %s without set fails without effect",
+  "a command that changes %s without set fails without effect",
   async (_, command) => {
     const message = expect.stringMatching(
       /bank.run has changed the row "bank\/\w+\/ann".*call set/,
@@ -91,7 +91,7 @@ test.each<[string, Command, number | undefined]>([
   ],
   ["takes its change back", (_, ann) => ((ann.cents += 50), (ann.cents -= 50)), 0],
   ["reads a row with a random default", ({ users }) => users.get("ann"), 0],
-])("store rule 407: a command that %s succeeds", async (_, command, cents) => {
+])("a command that %s succeeds", async (_, command, cents) => {
   expect(await outcomeOf(command)).toEqual({ error: undefined, mark: 1, cents });
 });
 

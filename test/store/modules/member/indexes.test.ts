@@ -154,7 +154,7 @@ async function start(modules: readonly Module[], size = 3, options: JournalOptio
 
 const READY = ["byCity ready", "byEmail ready", "perCity ready", "total ready"];
 
-describe("store rule 233: an index equals a scan of its table", () => {
+describe("an index equals a scan of its table", () => {
   test("each way to write or remove a row changes the indexes", async () => {
     const { db, users, save, audit } = await open();
     const lease = await db.grantLease();
@@ -219,7 +219,7 @@ describe("store rule 233: an index equals a scan of its table", () => {
   });
 });
 
-describe("store rule 335: rows that lack a later field of an index", () => {
+describe("rows that lack a later field of an index", () => {
   const planner = defineModule("planner", {
     tables: {
       tasks: table<{ owner?: string; dueAt?: number | null }>()
@@ -274,7 +274,7 @@ describe("store rule 335: rows that lack a later field of an index", () => {
   });
 });
 
-describe("store rule 234: pages of an index", () => {
+describe("pages of an index", () => {
   test("a cursor stays valid after its row was deleted, and an empty one is the beginning @slow", async () => {
     const { users, inCity } = await open();
     for (const at of numbers(9))
@@ -367,7 +367,7 @@ describe("store rule 234: pages of an index", () => {
   });
 });
 
-describe("store rule 235: a unique index refuses a duplicate", () => {
+describe("a unique index refuses a duplicate", () => {
   test.each(["put", "command"])("of 100 concurrent writes by %s, one succeeds", async (way) => {
     const { users, save, withEmail } = await open();
     const write = (id: string) =>
@@ -459,7 +459,7 @@ describe("store rule 235: a unique index refuses a duplicate", () => {
   });
 });
 
-describe("store rule 236: commands read unique indexes and counts", () => {
+describe("commands read unique indexes and counts", () => {
   test("a command sees its own writes", async () => {
     const { save, trace } = await open();
     await save({ a: { email: "x", city: "Oslo" } });
@@ -504,7 +504,7 @@ describe("store rule 236: commands read unique indexes and counts", () => {
   });
 });
 
-describe("store rule 237: declaring an index builds it", () => {
+describe("declaring an index builds it", () => {
   test("the indexes of a new cluster are complete before the first write", async () => {
     const { users, done } = await start([people]);
 
@@ -661,7 +661,7 @@ function uniqueBy(...fields: [keyof User, ...(keyof User)[]]) {
   return defineModule("people", { tables: { users: table<User>().unique("mail", ...fields) } });
 }
 
-describe("store rule 238: an index follows the code that declares it", () => {
+describe("an index follows the code that declares it", () => {
   test("the index of a canary refuses writes until the canary is withdrawn, and is dropped later @slow", async () => {
     const { clock, users, done, deploy, fill, states } = await start([plainOf()]);
     await fill(5);
@@ -708,7 +708,7 @@ describe("store rule 238: an index follows the code that declares it", () => {
   });
 });
 
-describe("store rule 239: the limits of a declaration", () => {
+describe("the limits of a declaration", () => {
   const users = table<Record<string, string>>();
   test.each([
     ["a reserved name", () => users.index("range", "a")],

@@ -104,7 +104,7 @@ function call(client: Client, module: Module, name: string): Promise<unknown> {
 }
 
 describe("commands", () => {
-  test("200 concurrent commands on one key run once each, and count exactly (embedding rule 1) @slow", async () => {
+  test("200 concurrent commands on one key run once each, and count exactly @slow", async () => {
     const { add } = (await start()).use(shop);
 
     const results = await done(Promise.all(Array.from({ length: 200 }, () => add("n"))));
@@ -113,7 +113,7 @@ describe("commands", () => {
     expect(runs).toBe(200);
   });
 
-  test("commands end next to a steady plain writer of their key (embedding rule 1) @slow", async () => {
+  test("commands end next to a steady plain writer of their key @slow", async () => {
     const client = await start();
     let writes = 0;
     const stop = new AbortController();
@@ -132,7 +132,7 @@ describe("commands", () => {
     expect(runs).toBeLessThanOrEqual(30);
   });
 
-  test("commands take effect once if the leader crashes meanwhile (embedding rule 1)", async () => {
+  test("commands take effect once if the leader crashes meanwhile", async () => {
     const { add, count } = (await start()).use(shop);
     const leader = await world.cluster.leader();
     const calls = Promise.all(Array.from({ length: 20 }, () => add("n")));
@@ -147,7 +147,7 @@ describe("commands", () => {
     expect(runs).toBeGreaterThan(20);
   });
 
-  test("a change of a long value is a conflict, too (embedding rule 8)", async () => {
+  test("a change of a long value is a conflict, too", async () => {
     const client = await start();
     const long = "x".repeat(1000);
     await done(client.put("shop/holds/A1", { user: "ann", notes: [long] }));
@@ -163,7 +163,7 @@ describe("commands", () => {
     expect(value).toEqual({ user: "bob", notes: [long, "new"] });
   });
 
-  test("concurrent commands on a long value run once each, also after two writes in one entry (embedding rule 8)", async () => {
+  test("concurrent commands on a long value run once each, also after two writes in one entry", async () => {
     const client = await start();
     const [key, user] = ["shop/holds/A1", "x".repeat(100)];
     const then = [1, { user }].map((value) => ({ type: "put", key, value }) as const);
@@ -176,7 +176,7 @@ describe("commands", () => {
     expect(runs).toBe(20);
   });
 
-  test("the leader checks the writes that a worker sends with a command (store rule 112)", async () => {
+  test("the leader checks the writes that a worker sends with a command", async () => {
     const { calls } = partsOf(await start());
     const operations = [{ type: "put", key: "k", value: { json: "{oops" } }] as const;
     const job = { lease: 1, request: 1, end: { type: "done", claim: 1, operations } } as const;
@@ -190,7 +190,7 @@ describe("commands", () => {
     expect(runs).toBe(1);
   });
 
-  test("a command that throws has no effect, and its error reaches the caller (embedding rule 3)", async () => {
+  test("a command that throws has no effect, and its error reaches the caller", async () => {
     const client = await start();
     const { reserve } = client.use(shop);
     await done(reserve("A1", "ann"));
@@ -205,7 +205,7 @@ describe("commands", () => {
     expect((await done(client.queue("mail").list())).jobs).toHaveLength(1);
   });
 
-  test("an error counts only if the reads of its run are current (embedding rule 3)", async () => {
+  test("an error counts only if the reads of its run are current", async () => {
     const client = await start();
     await done(client.use(shop).reserve("A1", "ann"));
 
@@ -216,7 +216,7 @@ describe("commands", () => {
     expect((await done(client.get("shop/holds/A1"))).value).toEqual({ user: "bob" });
   });
 
-  test("a command that changes an object and throws changes nothing (embedding rule 4)", async () => {
+  test("a command that changes an object and throws changes nothing", async () => {
     const client = await start();
     await done(client.use(shop).reserve("A1", "ann"));
 
@@ -225,7 +225,7 @@ describe("commands", () => {
     expect((await done(client.get("shop/holds/A1"))).value).toEqual({ user: "ann" });
   });
 
-  test("no exception stops a member (embedding rule 4)", async () => {
+  test("no exception stops a member", async () => {
     const { proxy, revoke } = Proxy.revocable({}, {});
     revoke();
     const all = [null, undefined, "\ud800", proxy, Symbol("s"), new Error("x".repeat(1e7))];
@@ -258,7 +258,7 @@ describe("commands", () => {
     expect((await done(client.queue("mail").list())).jobs.map(({ id }) => id)).toEqual(ids);
   });
 
-  test("a command that returns a promise is rejected (embedding rule 2)", async () => {
+  test("a command that returns a promise is rejected", async () => {
     const odd = untyped({
       async wait({ enqueue }: { enqueue: (queue: string, data: number) => void }) {
         enqueue("mail", 1);
@@ -274,7 +274,7 @@ describe("commands", () => {
     expect((await done(client.queue("mail").list())).jobs).toEqual([]);
   });
 
-  test("the tables of a module are keys that can be watched and can expire (embedding rule 5)", async () => {
+  test("the tables of a module are keys that can be watched and can expire", async () => {
     const client = await start();
     const cache = await done(client.cache({ prefix: "shop/counts/" }));
 
@@ -285,7 +285,7 @@ describe("commands", () => {
     expect(() => kept?.get("code")).toThrow("shop.code has already returned");
   });
 
-  test("arguments and results must be plain data (embedding rule 8)", async () => {
+  test("arguments and results must be plain data", async () => {
     const odd = untyped({ date: () => ({ at: new Date(NaN) }) });
     const client = await start(() => ({ modules: [shop, odd] }));
     const { echo } = client.use(shop);
@@ -299,7 +299,7 @@ describe("commands", () => {
     expect(String(await failure(call(client, odd, "date")))).toContain("value.at must be plain");
   });
 
-  test("a command refuses the keys that the client of its table refuses (embedding rule 5)", async () => {
+  test("a command refuses the keys that the client of its table refuses", async () => {
     const client = await start();
 
     for (const key of ["", undefined as never]) {
@@ -310,14 +310,14 @@ describe("commands", () => {
     }
   });
 
-  test("the signal of use applies to each call (embedding rule 8)", async () => {
+  test("the signal of use applies to each call", async () => {
     const { add, count } = (await start()).use(shop, { signal: AbortSignal.abort() });
 
     for (const each of [add, count])
       expect(await failure(each("n"))).toMatchObject({ code: "RAFT_ABORTED" });
   });
 
-  test("a command has the limits of a transaction (embedding rule 9) @slow", async () => {
+  test("a command has the limits of a transaction @slow", async () => {
     const { fill, count } = (await start()).use(shop);
 
     expect(await failure(fill(1025))).toMatchObject({ code: "RAFT_TOO_LARGE" });
@@ -325,7 +325,7 @@ describe("commands", () => {
     await done(fill(1024));
   });
 
-  test("an endless loop is interrupted, and the calls next to it succeed (embedding rule 9) @slow", async () => {
+  test("an endless loop is interrupted, and the calls next to it succeed @slow", async () => {
     const client = await start(() => ({ modules: [shop], commandTimeoutMs: 50 }));
     const { add, loop, spin, count } = client.use(shop);
 
@@ -346,7 +346,7 @@ describe("commands", () => {
 });
 
 describe("versions", () => {
-  test("a leader that does not know a call rejects it with its name (embedding rule 7)", async () => {
+  test("a leader that does not know a call rejects it with its name", async () => {
     const old = defineModule("shop", {});
     const client = await start(() => ({ modules: [old] }));
 
@@ -356,7 +356,7 @@ describe("versions", () => {
     expect(String(await failure(count("n")))).toContain("lacks the query shop.count");
   });
 
-  test("members without the code have the same state, and redirect queries (embedding rule 7)", async () => {
+  test("members without the code have the same state, and redirect queries", async () => {
     const client = await start((id) => ({ modules: id === "n2" ? [shop] : [] }));
     await done(client.transferLeadership("n2"));
 
@@ -369,7 +369,7 @@ describe("versions", () => {
 });
 
 describe("queries", () => {
-  test("a range has only keys of its table (embedding rule 6)", async () => {
+  test("a range has only keys of its table", async () => {
     const client = await start();
     const { add, list, reserve } = client.use(shop);
     await done(Promise.all([add("a1"), add("a2"), add("b"), reserve("A1", "ann")]));
@@ -381,7 +381,7 @@ describe("queries", () => {
     expect(String(await failure(list({ limit: 1001 })))).toContain("limit");
   });
 
-  test("an async query sees one log index while commands are applied (embedding rule 6)", async () => {
+  test("an async query sees one log index while commands are applied", async () => {
     const { add, move, later } = (await start()).use(shop);
     await done(Promise.all([add("a"), add("c", 2), add("d", 3)]));
     let open: (() => void) | undefined;
@@ -399,7 +399,7 @@ describe("queries", () => {
     expect(await done(answer)).toEqual({ a: 1, all: { entries: all, next: "c", more: true } });
   });
 
-  test("a query that never ends is rejected (embedding rule 6) @slow", async () => {
+  test("a query that never ends is rejected @slow", async () => {
     await start();
     const client = world.client("n1", { attemptTimeoutMs: 9000 });
 

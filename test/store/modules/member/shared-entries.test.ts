@@ -76,7 +76,7 @@ async function indexesOf(client: Client, ...keys: string[]): Promise<(number | u
   return found.map(({ modifiedIndex }) => modifiedIndex && modifiedIndex - first);
 }
 
-test("store rule 93: commands on different rows share an entry, and each caller gets its own result", async () => {
+test("commands on different rows share an entry, and each caller gets its own result", async () => {
   const client = await start();
   const keys = Array.from({ length: 100 }, (_, at) => `k${at}`);
 
@@ -86,7 +86,7 @@ test("store rule 93: commands on different rows share an entry, and each caller 
   expect(new Set(await indexesOf(client, ...keys))).toEqual(new Set([0]));
 });
 
-test("store rule 93: an entry ends before a command that reads or writes one of its keys, and the commands stay in order", async () => {
+test("an entry ends before a command that reads or writes one of its keys, and the commands stay in order", async () => {
   const client = await start();
   const { add, set, read } = client.use(shop);
 
@@ -96,7 +96,7 @@ test("store rule 93: an entry ends before a command that reads or writes one of 
   expect(await indexesOf(client, "a", "c", "d", "b")).toEqual([0, 1, 2, 2]);
 });
 
-test("store rule 93: a command that throws, breaks a unique index or finds a queue full fails alone", async () => {
+test("a command that throws, breaks a unique index or finds a queue full fails alone", async () => {
   const client = await start();
   const { add, decline, signUp, mail } = client.use(shop);
   await done(client.queue("mail").configure({ maxWaiting: 1 }));
@@ -129,7 +129,7 @@ test("store rule 93: a command that throws, breaks a unique index or finds a que
   await done(Promise.resolve(watch.return?.()));
 });
 
-test("store rule 93: the commands of one entry obey a count", async () => {
+test("the commands of one entry obey a count", async () => {
   const { admit } = (await start()).use(shop);
 
   const results = await outcomesOf(["a", "b", "c"].map((id) => admit(id, 2)));
@@ -137,7 +137,7 @@ test("store rule 93: the commands of one entry obey a count", async () => {
   expect(results).toEqual([undefined, undefined, "RAFT_COMMAND_FAILED"]);
 });
 
-test("store rule 93: a conflict repeats only its own command", async () => {
+test("a conflict repeats only its own command", async () => {
   const client = await start();
   const { add } = client.use(shop);
 
@@ -147,7 +147,7 @@ test("store rule 93: a conflict repeats only its own command", async () => {
   expect(runs).toEqual(["a", "b", "c", "b"]);
 });
 
-test("store rule 93: a full disk refuses only the commands that add data", async () => {
+test("a full disk refuses only the commands that add data", async () => {
   const disks = new Disks();
   const { add, read, clear } = (await start({ storage: disks.storage })).use(shop);
   disks.set(FULL, "n2");
@@ -158,7 +158,7 @@ test("store rule 93: a full disk refuses only the commands that add data", async
   expect(results).toEqual([undefined, "RAFT_NO_SPACE", undefined]);
 });
 
-test("store rule 93: a command that is aborted does not end the others of its entry", async () => {
+test("a command that is aborted does not end the others of its entry", async () => {
   const client = await start();
   const abort = new AbortController();
 
@@ -169,7 +169,7 @@ test("store rule 93: a command that is aborted does not end the others of its en
   expect(await outcomesOf(calls)).toEqual(["RAFT_ABORTED", "b=1"]);
 });
 
-test("store rule 93: a command whose time is over does not end the others of its entry", async () => {
+test("a command whose time is over does not end the others of its entry", async () => {
   const client = await start({ diskMs: () => 20 });
 
   const calls = [client.use(shop, { timeoutMs: 10 }).add("a"), client.use(shop).add("b")];
@@ -178,7 +178,7 @@ test("store rule 93: a command whose time is over does not end the others of its
   expect(await indexesOf(client, "a", "b")).toEqual([0, 0]);
 });
 
-test("store rule 113: a command that touches more than 16 MiB fails alone @slow", async () => {
+test("a command that touches more than 16 MiB fails alone @slow", async () => {
   const client = await start();
   const { add, clear } = client.use(shop);
   for (let at = 0; at < 17; at += 1)
@@ -193,7 +193,7 @@ test("store rule 113: a command that touches more than 16 MiB fails alone @slow"
 });
 
 test.each([0, 100])(
-  "store rule 93: after a lost answer, each command of an entry gets its first result (padding %i)",
+  "after a lost answer, each command of an entry gets its first result (padding %i)",
   async (padding) => {
     const client = await start();
     const { network, clock } = world.cluster;
@@ -244,7 +244,7 @@ test("the stack of a command's error names the caller, and the functions that aw
 });
 
 test.each(["command", "enqueue"])(
-  "store rule 128: a job of an entry does not fill its queue if a worker is free for it (%s)",
+  "a job of an entry does not fill its queue if a worker is free for it (%s)",
   async (way) => {
     const client = await start();
     const [queue, ending] = [client.queue("mail"), new AbortController()];

@@ -90,7 +90,7 @@ test("the description of a rollout names a waiting release and a queue with park
   ]);
 });
 
-describe("store rules 381 and 382: a bad edit halts its rollout", () => {
+describe("a bad edit halts its rollout", () => {
   test.for(BAD)(
     "%s is held, is found in a backup, and changes nothing @slow",
     async ([, next, text]) => {
@@ -176,7 +176,7 @@ describe("store rules 381 and 382: a bad edit halts its rollout", () => {
   });
 });
 
-describe("store rules 380 and 383: a held instance can go on", () => {
+describe("a held instance can go on", () => {
   test("it says ready when the rows are corrected", async () => {
     const { cluster, db, done, deploy } = await start([shop]);
     await done(db.put("shop/users/ann", { email: "ann", city: "Oslo" }));
@@ -212,7 +212,7 @@ describe("store rules 380 and 383: a held instance can go on", () => {
   });
 });
 
-describe("store rule 237: uniqueness does not lapse during a migration", () => {
+describe("uniqueness does not lapse during a migration", () => {
   const lowering = table(User)
     .migrate("lower", (row: Old) => ({ ...row, email: row.email.toLowerCase() }))
     .unique("byEmail", "email");
@@ -297,7 +297,7 @@ describe("store rule 237: uniqueness does not lapse during a migration", () => {
   );
 });
 
-describe("store rule 382: a new default in place of a stored field", () => {
+describe("a new default in place of a stored field", () => {
   const without = User.omit({ city: true });
   const renamed = shopOf(table(without.extend({ town: z.string().default("") })));
 

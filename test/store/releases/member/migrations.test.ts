@@ -1,4 +1,4 @@
-/** Rules 356 to 361: migrations. The simulator adds crashes and races. */
+/** Tests migrations. The simulator adds crashes and races. */
 
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
@@ -58,7 +58,7 @@ async function start(bank = old) {
   return { db, before, after, amounts, force };
 }
 
-test("store rule 356: each row passes each migration once, and keeps its lifetime, its lease and its indexes", async () => {
+test("each row passes each migration once, and keeps its lifetime, its lease and its indexes", async () => {
   const { db, before, amounts } = await start();
   const lease = await db.grantLease();
   await before.put("bob", { user: "bob", amount: 2 }, { ttlMs: 60_000 });
@@ -85,7 +85,7 @@ test("store rule 356: each row passes each migration once, and keeps its lifetim
   expect(await amounts()).toEqual([101]);
 });
 
-test("store rule 356: an index follows a migration that changes the entry of only one row @slow", async () => {
+test("an index follows a migration that changes the entry of only one row @slow", async () => {
   const { db, before } = await start();
   await before.put("bob", { user: "bob", amount: 2 });
   await before.put("cy", { user: "cy", amount: 3 });
@@ -98,7 +98,7 @@ test("store rule 356: an index follows a migration that changes the entry of onl
   expect(entries.map(({ key }) => key)).toEqual(["ann", "cy", "bob"]);
 });
 
-test("store rules 357, 358: new code reads before and after a migration, and only code with the begun migrations writes @slow", async () => {
+test("new code reads before and after a migration, and only code with the begun migrations writes @slow", async () => {
   const { db, before, after, amounts } = await start();
   const row = { user: "bob", amount: 5 };
   const readsOf = (accounts: typeof before) => [
@@ -136,7 +136,7 @@ test("store rules 357, 358: new code reads before and after a migration, and onl
   expect(await amounts()).toEqual([]);
 });
 
-test("store rule 358: a put without options names its migration, too @slow", async () => {
+test("a put without options names its migration, too @slow", async () => {
   const { before } = await start(next);
 
   await expect(before.put("bob", { user: "bob", amount: 5 })).rejects.toMatchObject(
@@ -144,7 +144,7 @@ test("store rule 358: a put without options names its migration, too @slow", asy
   );
 });
 
-test("store rule 354: compareAndSet compares the migrated value of an old row", async () => {
+test("compareAndSet compares the migrated value of an old row", async () => {
   const { after } = await start();
   const remove = async (amount: number) =>
     (await after.compareAndSet("ann", { type: "value", value: { user: "ann", amount } }, undefined))
@@ -153,7 +153,7 @@ test("store rule 354: compareAndSet compares the migrated value of an old row", 
   expect([await remove(1), await remove(100)]).toEqual(["mismatch", "ok"]);
 });
 
-test("store rule 357: transactions that take turns do not migrate each other's writes", async () => {
+test("transactions that take turns do not migrate each other's writes", async () => {
   const { db, after, amounts } = await start(next);
   const add = (_: unknown, at: number) =>
     db.transaction(async (tx) => {
@@ -167,7 +167,7 @@ test("store rule 357: transactions that take turns do not migrate each other's w
   expect(await amounts()).toEqual([9]);
 });
 
-test("store rule 359: failed rows stay and are listed, until they are deleted or a leader has a corrected function @slow", async () => {
+test("failed rows stay and are listed, until they are deleted or a leader has a corrected function @slow", async () => {
   const { db, before, after, amounts, force } = await start();
   const debtors = Array.from({ length: 22 }, (_, at) => `a${10 + at}`);
   await db.deploy([next], { members: 1 });
@@ -190,7 +190,7 @@ test("store rule 359: failed rows stay and are listed, until they are deleted or
   expect(await amounts()).toEqual([-100, 100]);
 });
 
-test("store rule 360: a unique field can be renamed, and its new index is complete after the pass", async () => {
+test("a unique field can be renamed, and its new index is complete after the pass", async () => {
   const { db } = await start();
   const accounts = table<{ name: string }>()
     .migrate("rename", ({ user }: Account) => ({ name: user }))
@@ -208,7 +208,7 @@ test.each([
   ["returns nothing", () => undefined, "must be plain data"],
   ["is async", () => Promise.reject(new Error("late")), "must be plain data"],
   ["returns an invalid row", () => ({ cents: "1" }), "does not fit its schema at cents"],
-])("store rule 359: a migration fails if it %s", (_, run, text) => {
+])("a migration fails if it %s", (_, run, text) => {
   const accounts = table(z.object({ cents: z.int() })).migrate("m", run as never);
 
   expect(inspectRow(accounts, "1", toStored({}), 0)).toEqual({
@@ -217,7 +217,7 @@ test.each([
   });
 });
 
-test("store rule 361: an import needs rows with the migrations of their table, or the modules that bring them there @slow", async () => {
+test("an import needs rows with the migrations of their table, or the modules that bring them there @slow", async () => {
   const [{ db, amounts }, other, folder] = [await start(), await start(), await temporaryFolder()];
   const exported = async (name: string): Promise<string> => {
     const path = join(folder, name);
@@ -249,14 +249,14 @@ const positive = defineModule("bank", {
   },
 });
 
-test("store rule 359: a read rejects the invalid row that a migration returns", async () => {
+test("a read rejects the invalid row that a migration returns", async () => {
   const { db, before } = await start();
   await before.put("bob", { user: "bob", amount: 0 });
 
   await expect(db.table(positive, "accounts").get("bob")).rejects.toMatchObject(VERSION_MISMATCH);
 });
 
-test("store rule 361: an import names the lines whose migration throws or returns an invalid row, and works without them", async () => {
+test("an import names the lines whose migration throws or returns an invalid row, and works without them", async () => {
   const [{ db, amounts }, path] = [await start(next), join(await temporaryFolder(), "rows")];
   const importAmounts = async (...all: number[]) => {
     const rows = all.map((amount, at) => ({
@@ -278,7 +278,7 @@ test("store rule 361: an import names the lines whose migration throws or return
   expect(await amounts()).toEqual([200, 1]);
 });
 
-test("store rule 360: a corrected function writes no duplicate of a value that was taken meanwhile", async () => {
+test("a corrected function writes no duplicate of a value that was taken meanwhile", async () => {
   const { db, before, after, force } = await start();
   const faulty = bankWith((row) => upper(toCents(row)));
   await db.deploy([faulty], { members: 1 });
@@ -293,7 +293,7 @@ test("store rule 360: a corrected function writes no duplicate of a value that w
   expect((await after.byUser.get("BOB"))?.key).toBe("twin");
 });
 
-test("store rule 360: failed rows can swap their unique values under a corrected function @slow", async () => {
+test("failed rows can swap their unique values under a corrected function @slow", async () => {
   const { db, before, after, force } = await start();
   await db.deploy([next], { members: 1 });
   for (const user of ["ab", "ba"]) await before.put(user, { user, amount: -1 });

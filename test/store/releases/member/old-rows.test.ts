@@ -60,7 +60,7 @@ test.each<[string, PlainValue, (db: Client) => Promise<unknown>, PlainValue]>([
     630,
   ],
   ["a job", 10, (db) => runOnce(db, (_, tx) => tx.increment(KEY, 30)), 630],
-])("store rule 363: %s builds on the migrated value", async (_, before, write, after) => {
+])("%s builds on the migrated value", async (_, before, write, after) => {
   const { db, done, outcome } = await migrating(scaled, () => before);
 
   await done(write(db));
@@ -85,7 +85,7 @@ test.each<[string, (db: Client) => Promise<unknown>]>([
   ["put", (db) => db.table(renamed, "rows").put("z", { mail: "z", visits: 1 })],
   ["the command of a job", (db) => runOnce(db, (_, tx) => tx.use(renamed).visit())],
 ])(
-  "store rule 360: %s can keep a renamed unique value, while new values wait",
+  "%s can keep a renamed unique value, while new values wait",
   async (_, write) => {
     const { db, done, failure, outcome } = await migrating(renamed, (email) => ({ email }));
 
@@ -108,7 +108,7 @@ test("the steps of a migration do not wait for heartbeats", async () => {
   expect(await outcome()).toEqual([60, "done"]);
 });
 
-test("store rule 360: a canary warns beforehand of an index that its migration will make wait", async () => {
+test("a canary warns beforehand of an index that its migration will make wait", async () => {
   const { cluster, db, done, deploy } = await start([
     defineModule("shop", { tables: { rows: table() } }),
   ]);
@@ -124,7 +124,7 @@ test("store rule 360: a canary warns beforehand of an index that its migration w
 const shopOf = <Rows extends TableDefinition>(rows: Rows) =>
   defineModule("shop", { tables: { rows } });
 
-test("store rule 360: an index that the new release lacks also waits for the pass", async () => {
+test("an index that the new release lacks also waits for the pass", async () => {
   const plain = table<{ size: number }>();
   const scaledRows = plain.migrate("m", ({ size }: { size: number }) => ({ size: 10 * size }));
   const old = shopOf(plain.count("perSize", "size"));
@@ -144,7 +144,7 @@ test("store rule 360: an index that the new release lacks also waits for the pas
   expect(await done(perSize.get(10, { timeoutMs: 10_000 }))).toBe(600);
 });
 
-test("store rule 360: the index of a withdrawn canary gives its code no answer", async () => {
+test("the index of a withdrawn canary gives its code no answer", async () => {
   const plain = table<{ size: number }>();
   const rows = plain
     .migrate("m", ({ size }: { size: number }) => ({ size: 10 * size }))
@@ -165,7 +165,7 @@ test("store rule 360: the index of a withdrawn canary gives its code no answer",
   });
 });
 
-describe("store rule 357: an index answers no code that sees other values in it", () => {
+describe("an index answers no code that sees other values in it", () => {
   type Item = { size: number; color: string };
   const plain = table<Item>().count("perSize", "size").count("perColor", "color");
   const shopWith = (rows: typeof plain) =>

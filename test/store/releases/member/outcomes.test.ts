@@ -36,7 +36,7 @@ async function open(module = shop) {
 describe.for([
   ["a withdrawn canary", 1],
   ["a rollback", 3],
-] as const)("store rule 384: %s", ([, members]) => {
+] as const)("%s", ([, members]) => {
   const isCanary = members === 1;
 
   test("keeps an optional field, a default and the rows of a new table", async () => {

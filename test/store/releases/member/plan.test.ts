@@ -1,4 +1,4 @@
-/** Tests store rules 153 and 157: a canary begins no migration, whatever the other instances do. */
+/** A canary begins no migration, whatever the other instances do. */
 
 import { expect, test } from "vitest";
 import { defineModule, table } from "../../../../src/index.ts";
@@ -48,7 +48,7 @@ test("a call does not choose a release whose migration would break another insta
   expect(successorsOf(workers, [workers, workers, canary, old], [])).toEqual([old]);
 });
 
-test("store rule 381: a migration does not begin behind the back of an instance that checks it or is held", () => {
+test("a migration does not begin behind the back of an instance that checks it or is held", () => {
   expect(successorsOf(old, [old, canary, canary], [canary])).toEqual([]);
   expect(successorsOf(old, [canary, canary], [canary], ["a duplicate"])).toEqual([]);
 });
@@ -59,7 +59,7 @@ const withBilling = (release: Release): Release => ({
   modules: [...release.modules, { name: "billing", version: "" }],
 });
 
-test("store rule 385: a subset of the modules yields to the whole, in each order of deployments", () => {
+test("a subset of the modules yields to the whole, in each order of deployments", () => {
   const [before, after] = [withBilling(old), withBilling(canary)];
 
   expect(successorsOf(before, [before, canary, canary], [])).toEqual([]);
@@ -68,7 +68,7 @@ test("store rule 385: a subset of the modules yields to the whole, in each order
   expect(successorsOf(before, [old, old], [])).toEqual([old]);
 });
 
-test("store rule 385: the leader warns once if no instance loads all modules @slow", async () => {
+test("the leader warns once if no instance loads all modules @slow", async () => {
   const shop = defineModule("shop", { commands: { buy: () => "bought" } });
   const billing = defineModule("billing", { commands: { pay: () => "paid" } });
   const { cluster, db, done, deploy } = await start([shop]);

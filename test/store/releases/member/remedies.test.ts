@@ -1,4 +1,4 @@
-/** Rules 361 and 381 to 383: each test makes a harmful edit, and then follows the advice that it gets. */
+/** Tests the check of a starting instance. Each test makes a harmful edit, and then follows the advice that it gets. */
 // @module-tag slow
 
 import { randomUUID } from "node:crypto";

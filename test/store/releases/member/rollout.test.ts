@@ -32,7 +32,7 @@ const freezing = defineModule("bank", {
   },
 });
 
-describe("store rule 153: a release becomes active when two thirds of the instances have it", () => {
+describe("a release becomes active when two thirds of the instances have it", () => {
   test.each([
     ["without versions, the third total is wrong", oldBilling(), newBilling(), [100, 200, 100]],
     ["with versions, no write is lost", V1, V2, [100, 200, 300]],
@@ -100,7 +100,7 @@ describe("store rule 153: a release becomes active when two thirds of the instan
   });
 });
 
-describe("store rule 154: apply refuses the effects of a release that is not active", () => {
+describe("apply refuses the effects of a release that is not active", () => {
   const parts = [{ reads: [], operations: [], outcome: { type: "returned" } }] as const;
   const [first, second] = [releaseOf([V1]), releaseOf([V2])];
 
@@ -122,7 +122,7 @@ describe("store rule 154: apply refuses the effects of a release that is not act
   });
 });
 
-describe("store rule 155: other members pass calls on and hand over", () => {
+describe("other members pass calls on and hand over", () => {
   test("a rolling deployment under load fails no call, and old code never runs after new code @slow", async () => {
     const { clock, db, connect, done, deploy } = await start([V1]);
     let isOver = false;
@@ -200,7 +200,7 @@ describe("store rule 155: other members pass calls on and hand over", () => {
   });
 });
 
-describe("store rule 156: adding or removing a command fails no call", () => {
+describe("adding or removing a command fails no call", () => {
   test("a canary runs all commands from the first call of its new one, until it is withdrawn @slow", async () => {
     const { cluster, db, done, deploy, lead, activeVersion } = await start([plain]);
     await deploy("n3", [freezing]);
@@ -265,7 +265,7 @@ describe("store rule 156: adding or removing a command fails no call", () => {
   });
 });
 
-describe("store rule 157: the commonest release follows if the active one cannot run", () => {
+describe("the commonest release follows if the active one cannot run", () => {
   test("releases do not alternate while the instances stay the same @slow", async () => {
     const { cluster, clock, db, done, deploy } = await start([named("a", 9)]);
     for (const number of [1, 2, 3]) await deploy(`n${number}`, [named("a", number)]);
@@ -298,7 +298,7 @@ describe("store rule 157: the commonest release follows if the active one cannot
   });
 });
 
-describe("store rule 158: a release follows from the names in the code", () => {
+describe("a release follows from the names in the code", () => {
   test("the order of the modules and the bodies of their functions do not count", () => {
     expect(releaseOf([oldBilling(), plain])).toEqual(releaseOf([plain, newBilling()]));
     expect(releaseOf([V1]).id).not.toBe(releaseOf([oldBilling()]).id);
@@ -311,7 +311,7 @@ describe("store rule 158: a release follows from the names in the code", () => {
   });
 });
 
-describe("store rule 159: a program can list the releases, and wait for the end of a rollout", () => {
+describe("a program can list the releases, and wait for the end of a rollout", () => {
   test("waitForRelease outlasts changes of the leader, and keeps its time limit", async () => {
     const { db, done, failure, deploy } = await start([V1]);
     await deploy("n3", [V2]);

@@ -31,7 +31,7 @@ test("a cache has the keys with its prefix, and follows them", async () => {
   expect(seen).toEqual(["x", "a/2", true]);
 });
 
-test("store rule 28: reached resolves when the cache contains every change up to a log index", async () => {
+test("reached resolves when the cache contains every change up to a log index", async () => {
   const { clock, client } = setUp();
   const cache = await outcome(clock, client.cache({ prefix: "a/" }));
   for (let value = 1; value <= 20; value += 1) {
@@ -41,7 +41,7 @@ test("store rule 28: reached resolves when the cache contains every change up to
   }
 });
 
-test("store rule 28: reached resolves at once if only other keys have changed", async () => {
+test("reached resolves at once if only other keys have changed", async () => {
   const { clock, client } = setUp();
   const cache = await outcome(clock, client.cache({ prefix: "a/" }));
   for (const write of [() => client.put("b", 1), () => client.delete("a/missing")]) {
@@ -52,7 +52,7 @@ test("store rule 28: reached resolves at once if only other keys have changed", 
   expect(await outcome(clock, cache.reached(index), 100)).toBeUndefined();
 });
 
-test("store rule 28: reached waits for a write that comes later, and for at most timeoutMs", async () => {
+test("reached waits for a write that comes later, and for at most timeoutMs", async () => {
   const { clock, client } = setUp();
   const { index } = await outcome(clock, client.put("a", 1));
   const cache = await outcome(clock, client.cache({ prefix: "a" }));
@@ -65,7 +65,7 @@ test("store rule 28: reached waits for a write that comes later, and for at most
   expect(late.code).toBe("RAFT_TIMEOUT");
 });
 
-test("store rule 28: reached rejects after timeoutMs, even if polls have ended or keys have changed before", async () => {
+test("reached rejects after timeoutMs, even if polls have ended or keys have changed before", async () => {
   const { clock, client } = setUp();
   const { index } = await outcome(clock, client.put("a", 1));
   const cache = await outcome(clock, client.cache({ prefix: "a" }));
@@ -76,7 +76,7 @@ test("store rule 28: reached rejects after timeoutMs, even if polls have ended o
   expect((await busy).message).toContain("did not reach log index");
 });
 
-test("store rule 28: a late answer does not replace newer values", async () => {
+test("a late answer does not replace newer values", async () => {
   const { clock, client } = setUp();
   await client.close();
   const calls = new Calls("n1:1");

@@ -85,7 +85,7 @@ const sorted = (content: Content): unknown =>
   [...content].toSorted(([left], [right]) => compareText(left, right));
 
 test.each([1, 2, 3])(
-  "store rules 8 and 9: a watch has the content of the store at every index that it reports (seed %i)",
+  "a watch has the content of the store at every index that it reports (seed %i)",
   async (seed) => {
     const { clock, cluster, client } = setUp();
     const writer = new Writer(cluster, seed);
@@ -116,7 +116,7 @@ function forgetful() {
   return { ...setup, writer };
 }
 
-test("store rule 104: a cache and a watch reject if the changes between two pages are forgotten each time", async () => {
+test("a cache and a watch reject if the changes between two pages are forgotten each time", async () => {
   const { clock, client } = forgetful();
 
   const calls = [client.cache({ prefix: "k/" }), client.watch({ prefix: "k/" }).next()];
@@ -128,7 +128,7 @@ test("store rule 104: a cache and a watch reject if the changes between two page
   await client.close();
 });
 
-test("store rule 104: a watch delivers the state after a burst of writes has ended", async () => {
+test("a watch delivers the state after a burst of writes has ended", async () => {
   const { clock, client, writer } = forgetful();
   const loading = client.watch({ prefix: "k/" }).next();
   await clock.advance(2000);

@@ -32,7 +32,7 @@ class Counter {
   }
 }
 
-test("store rule 13: busy and waiting readers miss nothing in a rolling restart", async () => {
+test("busy and waiting readers miss nothing in a rolling restart", async () => {
   const disks: Record<string, TestDisk> = {};
   const world = await World.start({ timing: { snapshot: { everyEntries: 3 } } }, (id, clock) => ({
     tables: durableTables((disks[id] ??= new TestDisk()).store(), clock),
@@ -61,7 +61,7 @@ test("store rule 13: busy and waiting readers miss nothing in a rolling restart"
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 13: a watch continues when its member restarts", async () => {
+test("a watch continues when its member restarts", async () => {
   const world = await World.start();
   const { cluster } = world;
   const writer = world.client("n1");
@@ -81,7 +81,7 @@ test("store rule 13: a watch continues when its member restarts", async () => {
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 13: a watch leaves a member that is cut off from the others", async () => {
+test("a watch leaves a member that is cut off from the others", async () => {
   const world = await World.start();
   const { cluster } = world;
   const counters = cluster.ids.map((id) => new Counter(world.client(id)));
@@ -102,7 +102,7 @@ test("store rule 13: a watch leaves a member that is cut off from the others", a
   expect(await world.stop()).toBe(0);
 });
 
-test("store rule 8: the state includes an acknowledged write, although the first member is cut off and lacks it", async () => {
+test("the state includes an acknowledged write, although the first member is cut off and lacks it", async () => {
   const world = await World.start();
   const { cluster } = world;
   for (const id of cluster.ids) {

@@ -41,7 +41,7 @@ function short(event: WatchEvent | undefined): readonly unknown[] | undefined {
 }
 
 describe("the state", () => {
-  test("store rule 8: the first event is the state, with all writes that were acknowledged", async () => {
+  test("the first event is the state, with all writes that were acknowledged", async () => {
     const world = setUp();
     const { clock, client } = world;
     await outcome(
@@ -58,7 +58,7 @@ describe("the state", () => {
     expect(short(await nextOf(world, client.watch({ prefix: "" })))).toHaveLength(5);
   });
 
-  test("store rule 8: the first event is the state, even if no key matches", async () => {
+  test("the first event is the state, even if no key matches", async () => {
     const world = setUp();
     const { clock, client } = world;
     expect(short(await nextOf(world, client.watch({ prefix: "a/" })))).toEqual(["state", 0]);
@@ -69,7 +69,7 @@ describe("the state", () => {
 });
 
 describe("changes", () => {
-  test("store rule 9: every change arrives once and in log order after the state", async () => {
+  test("every change arrives once and in log order after the state", async () => {
     const world = setUp();
     const { clock, client } = world;
     const events = client.watch({ prefix: "a" });
@@ -86,7 +86,7 @@ describe("changes", () => {
     expect(short(await nextOf(world, events))).toEqual(["changes", 8, "a=2", "delete a", "a=5"]);
   });
 
-  test("store rule 9: a change arrives that was made while the watch had no connection", async () => {
+  test("a change arrives that was made while the watch had no connection", async () => {
     const world = setUp();
     const { clock, cluster, client } = world;
     const events = client.watch({ key: "a" });
@@ -98,7 +98,7 @@ describe("changes", () => {
     expect(short(await next)).toEqual(["changes", 1, "a=x"]);
   });
 
-  test("store rule 10: all changes of one transaction arrive in one event, and each key once", async () => {
+  test("all changes of one transaction arrive in one event, and each key once", async () => {
     const world = setUp();
     const { clock, client } = world;
     await outcome(clock, client.put("old", "x"));
@@ -126,7 +126,7 @@ describe("changes", () => {
     expect(short(await nextOf(world, events))).toEqual(["changes", 5, "b=2"]);
   });
 
-  test("store rule 11: the position advances although only other keys change", async () => {
+  test("the position advances although only other keys change", async () => {
     const world = setUp();
     const { clock, client } = world;
     const events = client.watch({ prefix: "a/" });
@@ -154,7 +154,7 @@ describe("changes", () => {
 });
 
 describe("the state again", () => {
-  test("store rule 12: a watch delivers the state again if the members no longer have all changes", async () => {
+  test("a watch delivers the state again if the members no longer have all changes", async () => {
     const world = setUp();
     const { clock, client } = world;
     await outcome(
@@ -175,7 +175,7 @@ describe("the state again", () => {
     expect(short(await nextOf(world, events))).toEqual(["changes", 4, "c=1"]);
   });
 
-  test("store rule 12: a watch delivers the state again if the changes of one log index have more than 8 MiB @slow", async () => {
+  test("a watch delivers the state again if the changes of one log index have more than 8 MiB @slow", async () => {
     const world = setUp({}, { watchHistoryBytes: 2 ** 24 });
     const { clock, client } = world;
     const value = "x".repeat(1024 * 1024 - 1);
@@ -196,7 +196,7 @@ describe("the state again", () => {
     [undefined, "changes"],
     [2 ** 20, "state"],
   ])(
-    "store rule 12: with watchHistoryBytes %s, a watch that is 2 MiB behind delivers the %s",
+    "with watchHistoryBytes %s, a watch that is 2 MiB behind delivers the %s",
     async (watchHistoryBytes, type) => {
       const world = setUp({}, { watchHistoryBytes });
       const { clock, client } = world;
@@ -210,7 +210,7 @@ describe("the state again", () => {
     },
   );
 
-  test("store rule 12: a watch delivers the state again if another cluster has replaced the former one", async () => {
+  test("a watch delivers the state again if another cluster has replaced the former one", async () => {
     const world = setUp();
     const { clock, cluster, client } = world;
     await outcome(clock, client.put("a", 1));
@@ -223,7 +223,7 @@ describe("the state again", () => {
 });
 
 describe("other members", () => {
-  test("store rule 13: a watch leaves a member that does not answer within 2 s", async () => {
+  test("a watch leaves a member that does not answer within 2 s", async () => {
     const world = setUp();
     const { clock, cluster, client } = world;
     const events = client.watch({ prefix: "" });
@@ -237,7 +237,7 @@ describe("other members", () => {
     expect(clock.now() - before).toBeLessThan(2300);
   });
 
-  test("store rule 13: a watch waits for as long as there is no leader", async () => {
+  test("a watch waits for as long as there is no leader", async () => {
     const world = setUp();
     const { clock, cluster, client } = world;
     const events = client.watch({ prefix: "" });

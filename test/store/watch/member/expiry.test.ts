@@ -32,7 +32,7 @@ test("a key that expires is reported at the log index of the next command", asyn
   ]);
 });
 
-test("store rule 10: a key that expires and is set by the same command is reported once", async () => {
+test("a key that expires and is set by the same command is reported once", async () => {
   const store = new TestStore();
   await store.apply({ type: "put", key: "a", value: 1, ttlMs: 1000 });
   const changes = await changesOf(store, [[2000, { type: "increment", key: "a", by: 5 }]]);

@@ -95,7 +95,7 @@ const step = fc.oneof(
   { weight: 1, arbitrary: fc.record({ gap, restore: fc.constant(true) }) },
 );
 
-test("store rules 9, 10 and 12: a member finds the same changes as a naive model, or none if some are forgotten @slow", async () => {
+test("a member finds the same changes as a naive model, or none if some are forgotten @slow", async () => {
   let [complete, lost] = [0, 0];
   const property = fc.property(fc.array(step, { maxLength: 60, size: "max" }), (steps) => {
     const recent = new RecentChanges({
@@ -200,13 +200,13 @@ function answerTo(...changes: readonly (readonly [index: number, bytes: number])
 }
 
 describe("the size of an answer", () => {
-  test("store rule 10: an answer ends after 256 KiB, but never within a log index", () => {
+  test("an answer ends after 256 KiB, but never within a log index", () => {
     expect(answerTo([1, 256 * KIB], [2, 9], [3, 9])).toEqual([2, 256 * KIB + 9]);
     expect(answerTo([1, 200 * KIB], [1, 200 * KIB], [1, 9], [2, 9])).toEqual([1, 400 * KIB + 9]);
     expect(answerTo([1, 200 * KIB], [2, 200 * KIB])).toEqual([100, 400 * KIB]);
   });
 
-  test("store rule 12: an answer lacks the changes if those of one log index have more than 8 MiB", () => {
+  test("an answer lacks the changes if those of one log index have more than 8 MiB", () => {
     expect(answerTo([1, 4 * MIB], [1, 4 * MIB])).toEqual([100, 8 * MIB]);
     expect(answerTo([1, 4 * MIB], [1, 4 * MIB], [1, 1])).toBeUndefined();
     expect(answerTo([1, 9], [2, 9], [3, 8 * MIB], [3, 1])).toEqual([2, 18]);

@@ -62,7 +62,7 @@ class Poll {
   }
 }
 
-test("store rule 9: a change ends the polls for its key and for all of its prefixes, and no others", async () => {
+test("a change ends the polls for its key and for all of its prefixes, and no others", async () => {
   const member = new Member();
   const prefixes = ["", "a", "a/", "a/1", "a/12", "b", "a/2"];
   const byPrefix = prefixes.map((text) => member.poll({ text }));
@@ -83,7 +83,7 @@ test("an answer to many polls for the same keys is encoded once", async () => {
   expect(new Set(polls.map(({ encoded }) => encoded)).size).toBe(1);
 });
 
-test("store rule 10: an answer has all changes of a log index", async () => {
+test("an answer has all changes of a log index", async () => {
   const member = new Member();
   const poll = member.poll({ text: "a" });
   member.put(["a/1", "b", "a/2"]);
@@ -91,7 +91,7 @@ test("store rule 10: an answer has all changes of a log index", async () => {
   expect(poll.answer).toMatchObject({ index: 1, changes: [{ key: "a/1" }, { key: "a/2" }] });
 });
 
-test("store rule 11: a poll without changes ends after 10 s, and its position advances", async () => {
+test("a poll without changes ends after 10 s, and its position advances", async () => {
   const member = new Member();
   const poll = member.poll({ text: "a" });
   member.put(["b"]);
@@ -102,7 +102,7 @@ test("store rule 11: a poll without changes ends after 10 s, and its position ad
   expect(member.clock.timers).toBe(0);
 });
 
-test("store rule 11: a poll ends early if its position could soon be forgotten", async () => {
+test("a poll ends early if its position could soon be forgotten", async () => {
   const member = new Member();
   const poll = member.poll({ text: "a" });
   const write = (count: number): void => {
@@ -116,7 +116,7 @@ test("store rule 11: a poll ends early if its position could soon be forgotten",
   expect(poll.answer?.index).toBe(4);
 });
 
-test("store rule 12: a poll is lost when the member receives another state", async () => {
+test("a poll is lost when the member receives another state", async () => {
   const member = new Member();
   member.put(["a"]);
   member.watches.onRestored();
@@ -186,7 +186,7 @@ test("the event loop handles other events while many polls get a large answer @s
   expect(answered()).toBe(200);
 });
 
-test("store rule 119: the polls for many prefixes of one large value all get the change @slow", async () => {
+test("the polls for many prefixes of one large value all get the change @slow", async () => {
   const member = new Member();
   const key = "k".repeat(40);
   const polls = Array.from({ length: 40 }, (_, length) =>
@@ -200,7 +200,7 @@ test("store rule 119: the polls for many prefixes of one large value all get the
 });
 
 test.each(["runs", "has restarted"])(
-  "store rule 11: large values of other keys neither end a poll nor cost its place, if the member %s",
+  "large values of other keys neither end a poll nor cost its place, if the member %s",
   async (how) => {
     const member = new Member();
     let save: (() => readonly Uint8Array[]) | undefined;
@@ -225,7 +225,7 @@ test.each(["runs", "has restarted"])(
   },
 );
 
-test("store rule 11: many polls without changes end in steps", async () => {
+test("many polls without changes end in steps", async () => {
   const member = new Member();
   const polls = Array.from({ length: 100 }, (_, n) => member.poll({ text: String(n) }));
   const ended = (): number => polls.filter(({ keys }) => keys !== "waiting").length;
@@ -235,7 +235,7 @@ test("store rule 11: many polls without changes end in steps", async () => {
   expect(ended()).toBe(100);
 });
 
-test("store rule 11: no poll waits for its step until its position is forgotten", async () => {
+test("no poll waits for its step until its position is forgotten", async () => {
   const member = new Member();
   const polls = Array.from({ length: 100 }, (_, n) => member.poll({ text: String(n) }));
   for (let n = 0; n < 7; n += 1) member.put(Array(1024).fill("b".repeat(1024)));

@@ -214,7 +214,7 @@ async function countersOf(client: Client): Promise<readonly unknown[]> {
 }
 
 test.for(["directly", "through nginx"])(
-  `Python and Node share jobs, a lock and keys %s while processes are killed and paused (http rules 1, 2 and 5; seed ${seed})`,
+  `Python and Node share jobs, a lock and keys %s while processes are killed and paused (seed ${seed})`,
   { timeout: 5 * LONG_TIMEOUT_MS + 2 * longMs },
   async (way) => {
     const store = await startStore(3);

@@ -20,7 +20,7 @@ async function counting(target: number): Promise<{ port: number; opened: number;
   return counts;
 }
 
-test("nginx lets a whole poll through, and reuses a connection that was idle meanwhile (http rules 6 and 12)", async () => {
+test("nginx lets a whole poll through, and reuses a connection that was idle meanwhile", async () => {
   const { folder, ports } = await startStore(1, { hasToken: false });
   const connections = await counting(ports[0] ?? 0);
   const { port, statuses } = await startNginx(folder, [connections.port]);
@@ -36,7 +36,7 @@ test("nginx lets a whole poll through, and reuses a connection that was idle mea
   expect(new Set(statuses())).toEqual(new Set([200]));
 });
 
-test("nginx passes on a body above its default limit, and the Host that the server checks (http rule 9)", async () => {
+test("nginx passes on a body above its default limit, and the Host that the server checks", async () => {
   const { folder, ports } = await startStore(1, { hasToken: false });
   const { port } = await startNginx(folder, ports);
   const answerTo = async (host: string, body: string): Promise<string> => {

@@ -81,7 +81,7 @@ test.each([
   `select 1 as "'", $a$ $$ ' $a$, 1 as b$c$; commit`,
   String.raw`select '\'; commit`,
   String.raw`select '\', e'''\''; commit`,
-])("two-phase rule 13: nothing is committed if the work sends %j", async (text) => {
+])("nothing is committed if the work sends %j", async (text) => {
   const { participant, column, count } = await database();
   const ways = [
     (db: PoolClient) => db.query(text),
@@ -116,7 +116,7 @@ test("a library that takes the connection for its options fails with an error th
   expect([await participant.prepared(), await count()]).toEqual([[], 0]);
 });
 
-test("two-phase rule 13: the work can use savepoints, and the word commit in texts and comments", async () => {
+test("the work can use savepoints, and the word commit in texts and comments", async () => {
   const { participant, count } = await database();
   const texts = [
     "savepoint s; update counter set n = 7; rollback to s; rollback work to s",
@@ -136,7 +136,7 @@ test("two-phase rule 13: the work can use savepoints, and the word commit in tex
 });
 
 test.each(["pool", "work"])(
-  "two-phase rule 13: a backslash hides no commit if the %s has turned off standard_conforming_strings",
+  "a backslash hides no commit if the %s has turned off standard_conforming_strings",
   async (place) => {
     const { pool, participant, count } = await database({ max: 1 });
     const setting = "set standard_conforming_strings = off";
@@ -152,7 +152,7 @@ test.each(["pool", "work"])(
   },
 );
 
-test("two-phase rule 13: the work cannot release its connection, or use it after its end", async () => {
+test("the work cannot release its connection, or use it after its end", async () => {
   const { pool, participant, count } = await database();
   let kept: PoolClient | undefined;
   const work = async (db: PoolClient) => {
@@ -178,7 +178,7 @@ test.each([
   "commit and chain",
   "rollback; update counter set n = 1",
   "rollback; begin; update counter set n = 1; commit; begin; select 1 / 0",
-])("two-phase rule 13: the outcome is unknown if the work gets %j past its view", async (text) => {
+])("the outcome is unknown if the work gets %j past its view", async (text) => {
   for (const then of ["returns", "throws", "hangs"]) {
     const { participant, count } = await database();
     const stop = new AbortController();
@@ -199,7 +199,7 @@ test.each([
 });
 
 test.each(["commit", "commit and chain"])(
-  "two-phase rule 13: the answer of the server reveals a %j that the view has overlooked",
+  "the answer of the server reveals a %j that the view has overlooked",
   async (text) => {
     const { participant, count } = await database();
     const work = async (db: PoolClient) => {
@@ -216,7 +216,7 @@ test.each(["commit", "commit and chain"])(
   },
 );
 
-test("two-phase rule 13: a transaction that the work has begun itself is not prepared", async () => {
+test("a transaction that the work has begun itself is not prepared", async () => {
   const { participant } = await database();
   const prepared = participant.prepare("a", (db) => bypass(db, "rollback and chain"), never);
 
@@ -225,7 +225,7 @@ test("two-phase rule 13: a transaction that the work has begun itself is not pre
   expect(await participant.prepared()).toEqual([]);
 });
 
-test("two-phase rule 13: the outcome is unknown if a commit is in flight when the connection is closed", async () => {
+test("the outcome is unknown if a commit is in flight when the connection is closed", async () => {
   const { participant, count, untilWaiting } = await database();
   await participant.prepare("a", increment, never);
   const stop = new AbortController();
@@ -241,7 +241,7 @@ test("two-phase rule 13: the outcome is unknown if a commit is in flight when th
   await vi.waitFor(async () => expect(await count()).toBe(7), LONG_TIMEOUT_MS);
 });
 
-test("two-phase rule 13: a harmless statement in flight leaves no doubt, also if it was queued", async () => {
+test("a harmless statement in flight leaves no doubt, also if it was queued", async () => {
   const { participant, untilWaiting } = await database();
   await participant.prepare("a", increment, never);
   const stop = new AbortController();
@@ -262,7 +262,7 @@ test.each([
   ["reset role", "app", "set role service"],
   ["set session authorization tenant", "postgres", "reset role"],
 ])(
-  "two-phase rule 14: a change commits and aborts after %j, if the pool of %s begins with %j",
+  "a change commits and aborts after %j, if the pool of %s begins with %j",
   async (statement, user, first) => {
     const { pool, participant, column, count } = await database({ user, max: 1 });
     await column("grant all on counter to public");
@@ -280,7 +280,7 @@ test.each([
   },
 );
 
-test("two-phase rule 14: deferred triggers run with the role that the work has chosen", async () => {
+test("deferred triggers run with the role that the work has chosen", async () => {
   const { participant, column } = await database({ user: "app" });
   await column(`create table seen (name text); grant all on counter, seen to public;
     create function note() returns trigger language plpgsql

@@ -173,7 +173,7 @@ test("a job keeps its idempotency key through an export and an import", async ()
   expect(await keysOfJobs(to, 4)).toEqual(before);
 });
 
-test("store rule 337: an export refuses started workflows, or leaves out all that depends on them", async () => {
+test("an export refuses started workflows, or leaves out all that depends on them", async () => {
   const [from, to] = [await startStore(), await startStore()];
   const [runs, pay] = [from.db.queue("runs"), from.db.queue("pay")];
   void from.db.queue("mail").work((job) => job.deadLetter("no"));
@@ -203,7 +203,7 @@ test("store rule 337: an export refuses started workflows, or leaves out all tha
   ]);
 });
 
-test("store rule 337: an export leaves out the jobs behind a skipped one, and says if a workflow was cancelled", async () => {
+test("an export leaves out the jobs behind a skipped one, and says if a workflow was cancelled", async () => {
   const from = await startStore();
   const [runs, pay, stop] = [from.db.queue("runs"), from.db.queue("pay"), new AbortController()];
   for (const id of ["a", "b"]) await pay.enqueue(1, { id, key: "ann" });

@@ -47,7 +47,7 @@ async function json(...args: readonly string[]): Promise<unknown> {
   return JSON.parse((await kv(...args, "--json")).stdout);
 }
 
-test("store rule 170: the output for a date can be written again, and jobs show the same form @slow", async () => {
+test("the output for a date can be written again, and jobs show the same form @slow", async () => {
   await using client = Client.connect(endpoints);
   const [value, text] = [
     { at: new Date(0) },

@@ -74,7 +74,7 @@ async function deleteKey(path: string): Promise<void> {
   await database.close();
 }
 
-test("store rule 409: a cache and a watch that a wrong member has filled are right after its repair", async () => {
+test("a cache and a watch that a wrong member has filled are right after its repair", async () => {
   const { cluster, client, run, tamper, endLoad } = await loadedCluster();
   await tamper(deleteKey);
   await endLoad();
