@@ -1,5 +1,6 @@
 /**
  * Cluster time: how long the cluster has had a leader, in milliseconds. Every entry carries it, so all members agree on it.
+ * Leases end by this time, so a new leader neither ends them early (etcd#15247) nor starts their TTL again (etcd#9395).
  *
  * A leader measures this time on its own monotonic clock. It sends the time in its heartbeats, so that the next leader also counts periods
  * without writes. Only the newest leader's time is valid. A disconnected leader keeps counting while the next leader is being elected, so its

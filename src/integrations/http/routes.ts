@@ -198,7 +198,7 @@ const claimedJob = {
   tracestate: maybe(string),
 };
 
-/** All routes by name. The path of a route is `/v1/NAME`. */
+/** All routes by name. The path of a route is `/v1/NAME`. Keys are in the body, because proxies and libraries change paths (consul-snapshot#20). */
 export const ROUTES: Readonly<Record<string, Route>> = {
   "keys/get": route("read", "Returns the value of a key.", {
     request: { key, consistency },

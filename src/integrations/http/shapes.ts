@@ -170,7 +170,7 @@ export const date: Shape<Date> = {
   write: (value) => value.toJSON(),
 };
 
-/** A log index (`id`), together with the id of the cluster whose log it refers to. */
+/** A log index (`id`), together with the id of the cluster whose log it refers to. After a restore, the same index can mean something else (consul#5358). */
 export interface Place {
   readonly cluster: string;
   readonly id: number;

@@ -66,7 +66,7 @@ export class Recovery {
     this.#scope = leases.scopeOf({ signal: options.signal });
   }
 
-  /** Runs all recovery tasks until recovery is stopped. Each task has its own loop, so a participant that hangs does not delay other participants. */
+  /** Runs all recovery tasks until recovery is stopped. Each task has its own loop, so a participant that hangs does not delay other participants (citus#3780). */
   async run(): Promise<void> {
     const tasks = [...this.#participants].flatMap(([name, participant]) => [
       () => this.#commitDecided(name, participant),
@@ -98,7 +98,7 @@ export class Recovery {
   }
 
   /**
-   * Aborts the prepared changes that have no record. Lists them in the participant, because a `prepare` can arrive after its record is gone.
+   * Aborts the prepared changes that have no record. Lists them in the participant, because a `prepare` can arrive after its record is gone (tikv#921).
    * Reads the records after that, so that a transaction that has just begun is not mistaken for an abandoned one.
    */
   async #abortAbandoned(name: string, participant: TwoPhaseParticipant): Promise<void> {

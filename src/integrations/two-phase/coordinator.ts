@@ -197,6 +197,7 @@ class Coordinator {
   async run<Value>(
     run: (tx: TwoPhaseTransaction) => Value | Promise<Value>,
   ): Promise<TwoPhaseResult<Value>> {
+    // The record comes first. Otherwise recovery could abort a change that is about to be committed (citus#1030, citus#2095).
     const begun = await this.#begin();
     let value: Value;
     let decided: Decided;

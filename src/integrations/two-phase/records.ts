@@ -230,7 +230,8 @@ export class Records {
 
   /**
    * Returns where the record of an id was written. "here": in the log of `timeline`. "other-cluster": in another cluster. "lost": in a part
-   * of the log that this cluster has lost. Returns `undefined` if the client has since moved to another timeline.
+   * of the log that this cluster has lost. Returns `undefined` if the client has since moved to another timeline. The fingerprints
+   * cover only about the last 30 elections, so an older id of this cluster always counts as "here".
    */
   async originOf(
     id: string,

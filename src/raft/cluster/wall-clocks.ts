@@ -1,6 +1,6 @@
 /**
- * Compares the wall clocks of the members, so that one wrong clock decides nothing. Each member asks the others for their time once a
- * second. It uses its own clock if a majority of the voters agrees with it, and otherwise the time of that majority.
+ * Compares the wall clocks of the members, so that one wrong clock decides nothing (citusdata/pg_cron#105). Each member asks the others
+ * for their time once a second. It uses its own clock if a majority of the voters agrees with it, and otherwise the time of that majority.
  *
  * A member notices a jump of its own wall clock at once, because its monotonic clock does not jump. It then compares the clocks again.
  */

@@ -148,7 +148,7 @@ export interface Storage {
 
   /**
    * Resolves with the path of an open file that was deleted, moved or replaced, if there is one. Writes to such a file succeed, but the
-   * next `open` does not find them. The node calls this method every second and after a failure, and ignores a rejection.
+   * next `open` does not find them (etcd#13521). The node calls this method every second and after a failure, and ignores a rejection.
    */
   checkFiles?(): Promise<string | undefined>;
 

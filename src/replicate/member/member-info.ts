@@ -174,7 +174,7 @@ export function isAlone(folder: string): boolean {
 
 /**
  * Throws `RAFT_WRONG_CLUSTER` if the folder of a cluster of one is started with peers, or the folder of a larger cluster is started without
- * peers or an address.
+ * peers or an address. Otherwise three instances could run as three clusters unnoticed.
  */
 export function assertSameKind(folder: string, { others, member }: ServiceSettings): void {
   if (!hasData(folder)) return;

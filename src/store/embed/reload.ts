@@ -1,6 +1,7 @@
 /**
  * Implements the `reload` option of `embed`. After each change, a development server reruns the file that calls `embed`. Next.js also
  * runs several copies of that file at the same time. So all calls get the same client, and only the code of the application is replaced.
+ * Otherwise each reload would leave a worker with old code running (bullmq#1720).
  */
 
 import { isDeepStrictEqual } from "node:util";

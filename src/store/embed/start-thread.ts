@@ -18,7 +18,7 @@ import type { Service } from "./run-member.ts";
 
 export interface ThreadData {
   readonly quorateMember: Settings;
-  /** Carries orders and reports. The port of the worker is not private: `node --watch` and monitoring agents also use it. */
+  /** Carries orders and reports. The port of the worker is not private: `node --watch` and monitoring agents also use it (nodejs/node#65044). */
   readonly port: MessagePort;
   /** URL of the thread's program. */
   readonly entry: string;

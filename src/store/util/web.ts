@@ -60,8 +60,8 @@ export function readBody(
 }
 
 /**
- * Returns whether the `Host` header is `localhost`, an IP address or one of `names` (in lower case). This stops DNS rebinding: a web site
- * can point its own name to this host, but the browser then sends that name. The port is ignored, because a tunnel can change it.
+ * Returns whether the `Host` header is `localhost`, an IP address or one of `names` (in lower case). This stops DNS rebinding (etcd#9353):
+ * a web site can point its own name to this host, but the browser then sends that name. The port is ignored, because a tunnel can change it.
  */
 export function hasOwnHost(
   { headers }: Pick<Exchange, "headers">,

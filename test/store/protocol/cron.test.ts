@@ -29,7 +29,7 @@ test.each([
   },
 );
 
-describe("a local time that is skipped when clocks change runs right after the gap", () => {
+describe("a local time that is skipped when clocks change runs right after the gap (kelektiv/node-cron#563)", () => {
   test.each([
     ["30 2 * * *", "Europe/Berlin", "2026-03-28 12:00", ["2026-03-29 01:00", "2026-03-30 00:30"]],
     ["*/15 2 * * *", "Europe/Berlin", "2026-03-28 12:00", ["2026-03-29 01:00", "2026-03-30 00:00"]],

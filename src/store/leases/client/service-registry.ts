@@ -78,7 +78,7 @@ class OwnRegistration implements Registration {
   /**
    * The instance's key under up to two lost leases, followed by its key under the current lease. A lost lease may still exist on the
    * members, because cluster time stands still without a leader. Ending its last use would end the lease and delete the key, so the use is
-   * held until a new lease owns the key.
+   * held until a new lease owns the key (consul#3030).
    */
   readonly #held: { readonly key: LeasedKey; readonly use: LeaseUse }[] = [];
   readonly #ending = new AbortController();

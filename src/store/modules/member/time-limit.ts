@@ -1,6 +1,7 @@
 /**
- * Runs the code of an application with a time limit, so that an endless loop cannot stop a member. `node:vm` starts a thread for each time
- * limit, so one limit covers all commands or queries of a turn. Commands and queries take turns, so that neither can starve the other.
+ * Runs the code of an application with a time limit, so that an endless loop cannot stop a member. The client's retries would otherwise
+ * hang one leader after the other. `node:vm` starts a thread for each time limit, so one limit covers all commands or queries of a turn.
+ * Commands and queries take turns, so that neither can starve the other.
  */
 
 import { createContext, Script } from "node:vm";

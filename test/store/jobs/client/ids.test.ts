@@ -225,7 +225,7 @@ test("a cancelled workflow frees its id when its steps are undone @slow", async 
 describe("replace", () => {
   const REPLACE = { key: "document", replace: true };
 
-  test("a job that has not started gets the new data and keeps its id and its place, also in a full queue", async () => {
+  test("a job that has not started gets the new data and keeps its id and its place, also in a full queue (bullmq#1287)", async () => {
     await queue.configure({ maxWaiting: 2 });
     const { id } = await queue.enqueue(1, REPLACE);
     await queue.enqueue("other");

@@ -100,7 +100,7 @@ test("a job that kills its process does so twice more than it has attempts", asy
   expect(await runAll(store, 20_000)).toEqual([["poison"], 7]);
 });
 
-test("a job that was lost with others keeps all its attempts, and is not isolated yet", async () => {
+test("a job that was lost with others keeps all its attempts, and is not isolated yet (oban#137)", async () => {
   const store = new QueueStore();
   for (const id of ["a", "b"]) await store.enqueue(id);
 

@@ -61,7 +61,7 @@ test("busy and waiting readers miss nothing in a rolling restart", async () => {
   expect(await world.stop()).toBe(0);
 });
 
-test("a watch continues when its member restarts", async () => {
+test("a watch continues when its member restarts (nats.go#1094)", async () => {
   const world = await World.start();
   const { cluster } = world;
   const writer = world.client("n1");

@@ -69,7 +69,7 @@ describe("the state", () => {
 });
 
 describe("changes", () => {
-  test("every change arrives once and in log order after the state", async () => {
+  test("every change arrives once and in log order after the state (etcd#15220)", async () => {
     const world = setUp();
     const { clock, client } = world;
     const events = client.watch({ prefix: "a" });
@@ -86,7 +86,7 @@ describe("changes", () => {
     expect(short(await nextOf(world, events))).toEqual(["changes", 8, "a=2", "delete a", "a=5"]);
   });
 
-  test("a change arrives that was made while the watch had no connection", async () => {
+  test("a change arrives that was made while the watch had no connection (dotnet-etcd PR #310)", async () => {
     const world = setUp();
     const { clock, cluster, client } = world;
     const events = client.watch({ key: "a" });
@@ -98,7 +98,7 @@ describe("changes", () => {
     expect(short(await next)).toEqual(["changes", 1, "a=x"]);
   });
 
-  test("all changes of one transaction arrive in one event, and each key once", async () => {
+  test("all changes of one transaction arrive in one event, and each key once (python-etcd3#729, etcd PR #20020)", async () => {
     const world = setUp();
     const { clock, client } = world;
     await outcome(clock, client.put("old", "x"));
@@ -126,7 +126,7 @@ describe("changes", () => {
     expect(short(await nextOf(world, events))).toEqual(["changes", 5, "b=2"]);
   });
 
-  test("the position advances although only other keys change", async () => {
+  test("the position advances although only other keys change (cn-infra PR #265)", async () => {
     const world = setUp();
     const { clock, client } = world;
     const events = client.watch({ prefix: "a/" });
