@@ -88,22 +88,19 @@ test.each(
     ["jobs/enqueue", '{"queue":"q","data":1,"at":"2030-02-30T12:00:00Z"}', "at must be a date"],
     ["watch/next", "{}", "either a key or a prefix"],
   ].map(([name = "", body, problem = ""]) => ({ name, body, problem })),
-)(
-  "$name refuses a request with 400 and says: $problem",
-  async ({ name, body, problem }) => {
-    const members = await Members.start();
-    const front = await members.front();
+)("$name refuses a request with 400 and says: $problem", async ({ name, body, problem }) => {
+  const members = await Members.start();
+  const front = await members.front();
 
-    const answer = await front.send("POST", `/v1/${name}`, body);
+  const answer = await front.send("POST", `/v1/${name}`, body);
 
-    expect(answer.status).toBe(400);
-    expect(answer.body).toEqual({
-      code: "RAFT_INVALID_COMMAND",
-      outcome: "rejected",
-      message: expect.stringContaining(problem) as string,
-    });
-  },
-);
+  expect(answer.status).toBe(400);
+  expect(answer.body).toEqual({
+    code: "RAFT_INVALID_COMMAND",
+    outcome: "rejected",
+    message: expect.stringContaining(problem) as string,
+  });
+});
 
 test("a transaction writes keys and adds jobs together, and reports a conflict or an abort", async () => {
   const { front, client } = await start();

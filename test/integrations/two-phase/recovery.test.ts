@@ -111,30 +111,27 @@ test("several processes recover one transaction in their first round", async () 
 test.each([
   ["is down", refuse, "connection refused"],
   ["hangs", hang, "no answer within 10000 ms"],
-])(
-  "a participant that %s delays no other one @slow",
-  async (_, fault, text) => {
-    const shop = await Shop.start();
-    shop.a.before = { commit: fault, abort: fault, prepared: fault };
-    void shop.process().orders.recover();
-    await shop.clock.advance(100);
-    const { before } = shop.a;
-    shop.a.before = {};
-    await leaveDecided(shop, ["a", "b"]);
-    await leaveAbandoned(shop);
-    shop.a.before = before;
+])("a participant that %s delays no other one @slow", async (_, fault, text) => {
+  const shop = await Shop.start();
+  shop.a.before = { commit: fault, abort: fault, prepared: fault };
+  void shop.process().orders.recover();
+  await shop.clock.advance(100);
+  const { before } = shop.a;
+  shop.a.before = {};
+  await leaveDecided(shop, ["a", "b"]);
+  await leaveAbandoned(shop);
+  shop.a.before = before;
 
-    await shop.clock.advance(2000);
-    expect([shop.b.rows, shop.b.changes.size, shop.a.changes.size]).toEqual([["row"], 0, 2]);
-    await shop.clock.advance(12_000);
-    expect(shop.warnings).toEqual([expect.stringContaining(text), expect.stringContaining(text)]);
-    expect(shop.events.at(-1)).toMatchObject({ type: "failed", participant: "a" });
+  await shop.clock.advance(2000);
+  expect([shop.b.rows, shop.b.changes.size, shop.a.changes.size]).toEqual([["row"], 0, 2]);
+  await shop.clock.advance(12_000);
+  expect(shop.warnings).toEqual([expect.stringContaining(text), expect.stringContaining(text)]);
+  expect(shop.events.at(-1)).toMatchObject({ type: "failed", participant: "a" });
 
-    shop.a.before = {};
-    await shop.clock.advance(12_000);
-    expect(await shop.state()).toEqual(EVERYWHERE);
-  },
-);
+  shop.a.before = {};
+  await shop.clock.advance(12_000);
+  expect(await shop.state()).toEqual(EVERYWHERE);
+});
 
 test("a transaction that finishes while recovery looks at it is not reported as aborted", async () => {
   const shop = await Shop.start();
@@ -181,40 +178,37 @@ test.each([1, 35])(
 describe.each([0, 1, 10])(
   "members that were started from copies, %i writes before a transaction",
   (gap) => {
-    test.each([0, 40])(
-      "recovery only reports its id after %i new writes @slow",
-      async (writes) => {
-        const shop = await Shop.start();
-        const { cluster } = shop.world;
-        const write = async ({ client } = shop.process(), count = writes): Promise<void> => {
-          for (let n = 0; n < count; n += 1) await shop.clock.settle(client.increment("n"));
-        };
-        const coordinator = shop.process();
-        await write(coordinator, 10);
-        const copies = new Map<string, MemoryDisk>();
-        // The leader keeps running, so the copies and the transaction are from one term.
-        for (const follower of cluster.followersOf(await cluster.leader())) {
-          const { id } = follower.status();
-          await shop.clock.advance(100);
-          cluster.crash(id);
-          copies.set(id, await copyOf(cluster.server(id).disk));
-          await cluster.boot(id);
-        }
-        await write(coordinator, gap);
-        const id = await leaveDecided(shop, ["b"], coordinator);
-        await shop.clock.settle(coordinator.client.close());
-        for (const each of cluster.ids) cluster.crash(each);
-        for (const [each, disk] of copies) await cluster.boot(each, disk);
-        await cluster.leader();
-        await write();
+    test.each([0, 40])("recovery only reports its id after %i new writes @slow", async (writes) => {
+      const shop = await Shop.start();
+      const { cluster } = shop.world;
+      const write = async ({ client } = shop.process(), count = writes): Promise<void> => {
+        for (let n = 0; n < count; n += 1) await shop.clock.settle(client.increment("n"));
+      };
+      const coordinator = shop.process();
+      await write(coordinator, 10);
+      const copies = new Map<string, MemoryDisk>();
+      // The leader keeps running, so the copies and the transaction are from one term.
+      for (const follower of cluster.followersOf(await cluster.leader())) {
+        const { id } = follower.status();
+        await shop.clock.advance(100);
+        cluster.crash(id);
+        copies.set(id, await copyOf(cluster.server(id).disk));
+        await cluster.boot(id);
+      }
+      await write(coordinator, gap);
+      const id = await leaveDecided(shop, ["b"], coordinator);
+      await shop.clock.settle(coordinator.client.close());
+      for (const each of cluster.ids) cluster.crash(each);
+      for (const [each, disk] of copies) await cluster.boot(each, disk);
+      await cluster.leader();
+      await write();
 
-        await shop.recover(3000);
+      await shop.recover(3000);
 
-        expect([...shop.b.changes.keys()]).toEqual([id]);
-        expect(shop.events.at(-1)).toMatchObject({ type: "foreign", participant: "b", id });
-        expect(shop.warnings).toEqual([expect.stringContaining("started from older copies")]);
-      },
-    );
+      expect([...shop.b.changes.keys()]).toEqual([id]);
+      expect(shop.events.at(-1)).toMatchObject({ type: "foreign", participant: "b", id });
+      expect(shop.warnings).toEqual([expect.stringContaining("started from older copies")]);
+    });
   },
 );
 

@@ -250,24 +250,21 @@ test("the participants are aborted without the cluster, and the error of the fun
 test.each([
   ["is down", refuse],
   ["hangs", hang],
-])(
-  "a participant that %s after the decision is pending",
-  async (_, fault) => {
-    const shop = await Shop.start();
-    const { client, orders } = shop.process();
-    shop.a.before.commit = fault;
+])("a participant that %s after the decision is pending", async (_, fault) => {
+  const shop = await Shop.start();
+  const { client, orders } = shop.process();
+  shop.a.before.commit = fault;
 
-    const { id, pending } = await shop.clock.settle(orders.run(order, { timeoutMs: 1000 }));
-    await shop.clock.advance(5000);
+  const { id, pending } = await shop.clock.settle(orders.run(order, { timeoutMs: 1000 }));
+  await shop.clock.advance(5000);
 
-    expect(pending).toEqual(["a"]);
-    expect(await shop.state()).toEqual({ ...EVERYWHERE, a: [], prepared: 1, records: 1 });
-    const [listed] = await shop.clock.settle(listTwoPhase(client));
-    expect(listed).toMatchObject({ id, name: "orders", participants: ["a", "b"], pending: ["a"] });
-    expect(listed?.ageMs).toBeGreaterThanOrEqual(5000);
-    expect(shop.events).toMatchObject([{ type: "failed", participant: "a", id }]);
-  },
-);
+  expect(pending).toEqual(["a"]);
+  expect(await shop.state()).toEqual({ ...EVERYWHERE, a: [], prepared: 1, records: 1 });
+  const [listed] = await shop.clock.settle(listTwoPhase(client));
+  expect(listed).toMatchObject({ id, name: "orders", participants: ["a", "b"], pending: ["a"] });
+  expect(listed?.ageMs).toBeGreaterThanOrEqual(5000);
+  expect(shop.events).toMatchObject([{ type: "failed", participant: "a", id }]);
+});
 
 test("run resolves if its signal aborts and the cluster is lost after the decision", async () => {
   const shop = await Shop.start();

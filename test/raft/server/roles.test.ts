@@ -347,25 +347,22 @@ describe("the lease of an application", () => {
       ["an application", ann, blog, encodeCommand],
       ["an application that calls itself http", shop, blog, encodeAsApplication],
       ["an operator that acts for the application http", shop, ann, encodeAsApplication],
-    ])(
-      "%s cannot use the lease of %o in any place",
-      async (_, holder, sender, encode) => {
-        for (const place of places) {
-          const { world, leases, foreign, own } = await start(holder, sender);
-          const command = commandsWithLease(foreign, own).get(place) as StoreCommand;
-          // The server for HTTP sends no commands of operators and members.
-          if (sender === ann && COMMAND_ROWS[command.type] !== STORE) continue;
-          const before = await leases();
+    ])("%s cannot use the lease of %o in any place", async (_, holder, sender, encode) => {
+      for (const place of places) {
+        const { world, leases, foreign, own } = await start(holder, sender);
+        const command = commandsWithLease(foreign, own).get(place) as StoreCommand;
+        // The server for HTTP sends no commands of operators and members.
+        if (sender === ann && COMMAND_ROWS[command.type] !== STORE) continue;
+        const before = await leases();
 
-          const outcome = await world.command(sender, encode(command));
+        const outcome = await world.command(sender, encode(command));
 
-          // The job fails instead.
-          const ofCall = place.startsWith("finish-call.end") ? "refused" : "RAFT_FORBIDDEN";
-          expect(outcome, place).toBe(place.startsWith("finish.ends") ? "finished" : ofCall);
-          expect(await leases(), place).toEqual(before);
-        }
-      },
-    );
+        // The job fails instead.
+        const ofCall = place.startsWith("finish-call.end") ? "refused" : "RAFT_FORBIDDEN";
+        expect(outcome, place).toBe(place.startsWith("finish.ends") ? "finished" : ofCall);
+        expect(await leases(), place).toEqual(before);
+      }
+    });
 
     test("an application can give its own lease to a key in each place", async () => {
       for (const place of commandsWithLease(1, 1).keys()) {
@@ -445,17 +442,14 @@ describe("an operator that sends the commands of a holder", () => {
     ["end-lease", namesake],
     ["release", shop],
     ["leave", shop],
-  ] as const)(
-    "the log names the operator if %s names the lease of %o",
-    async (type, holder) => {
-      const { world, id } = await holding(holder);
-      const example = examples.find((each) => each.type === type);
-      expect(await world.command(ann, { ...example, ...id } as StoreCommand)).toBe("ok");
-      expect(world.log).toEqual([
-        `the operator "ann" at 10.0.0.9:4711 has forced a release with the lease of another client: lease ${id.lease}`,
-      ]);
-    },
-  );
+  ] as const)("the log names the operator if %s names the lease of %o", async (type, holder) => {
+    const { world, id } = await holding(holder);
+    const example = examples.find((each) => each.type === type);
+    expect(await world.command(ann, { ...example, ...id } as StoreCommand)).toBe("ok");
+    expect(world.log).toEqual([
+      `the operator "ann" at 10.0.0.9:4711 has forced a release with the lease of another client: lease ${id.lease}`,
+    ]);
+  });
 
   test("the end of its own lease is not logged, and an application with its name cannot end it", async () => {
     const { world, locks, id } = await holding(ann);

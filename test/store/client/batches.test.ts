@@ -63,17 +63,14 @@ test.each<[what: string, write: (client: Client) => Promise<{ index: number }>, 
     ["a large put", (client) => client.put("x", "v".repeat(70_000)), [3, 3, 4, 5]],
     ["a job", (client) => client.queue("q").enqueue(1), [3, 3, 4, 5]],
   ],
-)(
-  "%s ends a batch, and the writes stay in their order",
-  async (_, write, indexes) => {
-    const setup = await connected();
-    const { client } = setup;
+)("%s ends a batch, and the writes stay in their order", async (_, write, indexes) => {
+  const setup = await connected();
+  const { client } = setup;
 
-    const calls = [client.put("a", 1), client.put("b", 1), write(client), client.put("c", 1)];
+  const calls = [client.put("a", 1), client.put("b", 1), write(client), client.put("c", 1)];
 
-    expect(await indexesOf(setup, calls)).toEqual(indexes);
-  },
-);
+  expect(await indexesOf(setup, calls)).toEqual(indexes);
+});
 
 test("a batch has at most 256 calls", async () => {
   const setup = await connected();

@@ -239,23 +239,20 @@ test("the commands find a running member through its folder, but not a killed on
 test.each([
   ["JavaScript", "js", []],
   ["TypeScript under tsx", "ts", [createRequire(import.meta.url).resolve("tsx/cli")]],
-])(
-  "a CommonJS program in %s names its modules by a path",
-  async (_, extension, loader) => {
-    const files = {
-      "package.json": "{}",
-      [`shop.${extension}`]:
-        'module.exports = { shop: require("quorate").defineModule("shop", { commands: { one: () => 1 } }) };',
-      [`main.${extension}`]: `
+])("a CommonJS program in %s names its modules by a path", async (_, extension, loader) => {
+  const files = {
+    "package.json": "{}",
+    [`shop.${extension}`]:
+      'module.exports = { shop: require("quorate").defineModule("shop", { commands: { one: () => 1 } }) };',
+    [`main.${extension}`]: `
       require("quorate").embed({ modules: __dirname + "/shop" }).then(async (db) => {
         console.log(await db.use(require("./shop").shop).one());
         await db.close();
       });`,
-    };
+  };
 
-    expect(await run(files, ...loader, `main.${extension}`)).toBe("1");
-  },
-);
+  expect(await run(files, ...loader, `main.${extension}`)).toBe("1");
+});
 
 describe("bundlers", () => {
   test("a bundler that evaluates the constants of Turbopack finds no path to native code, and has no warning", async () => {

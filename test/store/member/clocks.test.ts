@@ -134,22 +134,19 @@ test("while no majority agrees on the time, writes go on and no key ends early",
   expect(entries.map(({ key }) => key)).toEqual(["after", "before"]);
 });
 
-test.each([1, 3])(
-  "a cluster of %d recovers after all clocks were wrong",
-  async (size) => {
-    const world = await start(size);
-    const { cluster, clock, errors } = world;
-    const untilNext = await everyMinute(world);
-    for (const id of cluster.ids) errors.set(id, 8 * HOUR);
-    await clock.advance(3_000);
-    expect(await untilNext()).toBeGreaterThan(7 * HOUR);
+test.each([1, 3])("a cluster of %d recovers after all clocks were wrong", async (size) => {
+  const world = await start(size);
+  const { cluster, clock, errors } = world;
+  const untilNext = await everyMinute(world);
+  for (const id of cluster.ids) errors.set(id, 8 * HOUR);
+  await clock.advance(3_000);
+  expect(await untilNext()).toBeGreaterThan(7 * HOUR);
 
-    errors.clear();
-    await clock.advance(1_000);
+  errors.clear();
+  await clock.advance(1_000);
 
-    expect(await untilNext()).toBeLessThanOrEqual(60_000);
-  },
-);
+  expect(await untilNext()).toBeLessThanOrEqual(60_000);
+});
 
 /** Each of them returns whether it sees the key. */
 const OBSERVERS: Record<string, (db: Client) => Promise<boolean>> = {

@@ -52,14 +52,11 @@ test.each([
   '"today"',
   "5",
   `"${ISO}","other":1`,
-])(
-  "the date %s is invalid, and a stored text with it is read as a string",
-  (date) => {
-    const json = `[{"$date":${date},"$bytes":null}]`;
-    expect(() => valueFromJson(json)).toThrow(SyntaxError);
-    expect(fromStored({ json })).toBe(json);
-  },
-);
+])("the date %s is invalid, and a stored text with it is read as a string", (date) => {
+  const json = `[{"$date":${date},"$bytes":null}]`;
+  expect(() => valueFromJson(json)).toThrow(SyntaxError);
+  expect(fromStored({ json })).toBe(json);
+});
 
 test("the deepest date that can be written can be read", () => {
   let value: unknown = at;

@@ -52,13 +52,10 @@ test.each(PLAIN_VALUES)("a put of %s has a fixed verdict", (_, value, stored) =>
   expect(valueIn(putOf(value))).toEqual(stored);
 });
 
-test.each(REFUSED_VALUES)(
-  "a put with %s is invalid, and the leader refuses it",
-  (_, value) => {
-    expect(valueIn(putOf(value))).toBeUndefined();
-    expect(() => check(putOf(value))).toThrow(REFUSED);
-  },
-);
+test.each(REFUSED_VALUES)("a put with %s is invalid, and the leader refuses it", (_, value) => {
+  expect(valueIn(putOf(value))).toBeUndefined();
+  expect(() => check(putOf(value))).toThrow(REFUSED);
+});
 
 test.each([
   ["a plain put", encodeCommand(put)],
@@ -95,20 +92,17 @@ test("the leader accepts each command of a client, and one that it does not know
   expect(() => check(Uint8Array.of(0, 0x91, 0xa1, 0x78))).not.toThrow();
 });
 
-test.each(ODD_TEXTS)(
-  "the leader refuses a value that %s in each place",
-  (_, json) => {
-    const odd = { ...put, value: { json } };
-    const expected = { type: "value", value: { json } } as const;
-    const commands: readonly StoreCommand[] = [
-      odd,
-      { ...odd, ttlMs: 1 },
-      { type: "batch", puts: [put, odd] },
-      { type: "compare-and-set", key: "k", expected },
-      { type: "transaction", when: [], then: [], else: [odd] },
-      { ...finish, ends: [{ type: "done", claim: 1, operations: [odd] }] },
-      { type: "call", module: "m", name: "n", arguments: [{ json }], id: "i" },
-    ];
-    for (const command of commands) expect(() => check(encodeCommand(command))).toThrow(REFUSED);
-  },
-);
+test.each(ODD_TEXTS)("the leader refuses a value that %s in each place", (_, json) => {
+  const odd = { ...put, value: { json } };
+  const expected = { type: "value", value: { json } } as const;
+  const commands: readonly StoreCommand[] = [
+    odd,
+    { ...odd, ttlMs: 1 },
+    { type: "batch", puts: [put, odd] },
+    { type: "compare-and-set", key: "k", expected },
+    { type: "transaction", when: [], then: [], else: [odd] },
+    { ...finish, ends: [{ type: "done", claim: 1, operations: [odd] }] },
+    { type: "call", module: "m", name: "n", arguments: [{ json }], id: "i" },
+  ];
+  for (const command of commands) expect(() => check(encodeCommand(command))).toThrow(REFUSED);
+});

@@ -94,22 +94,19 @@ test("the reads of a module count, and a key that is named twice counts once", a
 test.each([
   [0, "ok"],
   [1, TOUCHES_TOO_MUCH],
-])(
-  "a job whose writes touch 16 MiB and %i characters ends with: %s",
-  async (length, status) => {
-    const queues = await storeWith(length);
-    const worker = await queues.worker();
-    for (const id of ["greedy", "modest"]) await queues.enqueue(id);
+])("a job whose writes touch 16 MiB and %i characters ends with: %s", async (length, status) => {
+  const queues = await storeWith(length);
+  const worker = await queues.worker();
+  for (const id of ["greedy", "modest"]) await queues.enqueue(id);
 
-    const ends = await queues.finish(
-      worker,
-      { type: "done", claim: 1, operations: [...deletes, last] },
-      { type: "done", claim: 2, operations: [last] },
-    );
+  const ends = await queues.finish(
+    worker,
+    { type: "done", claim: 1, operations: [...deletes, last] },
+    { type: "done", claim: 2, operations: [last] },
+  );
 
-    expect(ends).toEqual([status, "ok"]);
-  },
-);
+  expect(ends).toEqual([status, "ok"]);
+});
 
 test("a client gets RAFT_TOO_LARGE for a transaction that touches too much", async () => {
   const world = await World.start();
@@ -295,31 +292,28 @@ describe("a command that changes very many records", () => {
     ["a worker leaves", [...running, tick], { type: "leave", ...worker }],
     ["a worker is lost", [...running, tick], endLease],
     ["a queue is emptied", times(1000, job), { type: "empty-queue", queue: "q", withBegun: true }],
-  ])(
-    "a member keeps few changes in memory while %s",
-    async (_, before, command) => {
-      const day = { ...grant, ttlMs: 86_400_000 };
-      const all = [day, day, ...before, command];
-      // Queues need some seconds until they run many jobs at once.
-      const entries = entriesOf(all, 0).map((entry, at) =>
-        at === all.length - 1 || all[at] === tick ? { ...entry, time: 20_000 } : entry,
-      );
-      const expected = new StoreMachine();
-      const { tables, changed } = smallTables(2000);
-      const machine = new StoreMachine(tables, { bounds: { ...STORE_BOUNDS, draftBytes: 50_000 } });
-      await machine.durable?.open("log");
-      await expected.apply(entries.slice(0, -1));
-      await machine.restore(expected.snapshot());
+  ])("a member keeps few changes in memory while %s", async (_, before, command) => {
+    const day = { ...grant, ttlMs: 86_400_000 };
+    const all = [day, day, ...before, command];
+    // Queues need some seconds until they run many jobs at once.
+    const entries = entriesOf(all, 0).map((entry, at) =>
+      at === all.length - 1 || all[at] === tick ? { ...entry, time: 20_000 } : entry,
+    );
+    const expected = new StoreMachine();
+    const { tables, changed } = smallTables(2000);
+    const machine = new StoreMachine(tables, { bounds: { ...STORE_BOUNDS, draftBytes: 50_000 } });
+    await machine.durable?.open("log");
+    await expected.apply(entries.slice(0, -1));
+    await machine.restore(expected.snapshot());
 
-      const results = await machine.apply(entries.slice(-1));
-      await machine.durable?.flush(entries.length, []);
+    const results = await machine.apply(entries.slice(-1));
+    await machine.durable?.flush(entries.length, []);
 
-      expect(changed.peak).toBeGreaterThan(20);
-      expect(changed.peak).toBeLessThan(700);
-      expect(results).toEqual(await expected.apply(entries.slice(-1)));
-      expect((await bytesOf(machine)) === (await bytesOf(expected))).toBe(true);
-    },
-  );
+    expect(changed.peak).toBeGreaterThan(20);
+    expect(changed.peak).toBeLessThan(700);
+    expect(results).toEqual(await expected.apply(entries.slice(-1)));
+    expect((await bytesOf(machine)) === (await bytesOf(expected))).toBe(true);
+  });
 });
 
 test("a member keeps few workers in memory while workers with many jobs go away", async () => {

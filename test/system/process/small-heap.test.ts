@@ -45,16 +45,12 @@ test(
 test.each([
   ["commands", manyParts, 80],
   ["queries", manyQueries, 64],
-])(
-  "a member survives many %s with small parts",
-  { timeout },
-  async (_, attack, count) => {
-    const [member] = await SmallMember.cluster("n1");
-    const clients = new Clients(member);
-    await member.start();
+])("a member survives many %s with small parts", { timeout }, async (_, attack, count) => {
+  const [member] = await SmallMember.cluster("n1");
+  const clients = new Clients(member);
+  await member.start();
 
-    await member.survives(attack(clients, count));
+  await member.survives(attack(clients, count));
 
-    expect(await member.survives(clients.kv.put("k", 1))).toMatchObject({ status: "ok" });
-  },
-);
+  expect(await member.survives(clients.kv.put("k", 1))).toMatchObject({ status: "ok" });
+});

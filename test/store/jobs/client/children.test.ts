@@ -191,22 +191,19 @@ describe("children", () => {
   test.each([
     [500, "child"],
     [1500, "limit"],
-  ])(
-    "if a child takes %i of 1,000 ms, a late worker lets the %s win",
-    async (delayMs, result) => {
-      await work(() => "child");
-      await start((flow) =>
-        Promise.race([
-          flow.child("kid", "kids", 1, { delayMs }),
-          flow.sleep("limit", 1000).then(() => "limit"),
-        ]),
-      );
-      await parents.pause();
-      await db.advance(2000);
-      await parents.resume();
-      expect(await parent()).toMatchObject({ state: "done", result });
-    },
-  );
+  ])("if a child takes %i of 1,000 ms, a late worker lets the %s win", async (delayMs, result) => {
+    await work(() => "child");
+    await start((flow) =>
+      Promise.race([
+        flow.child("kid", "kids", 1, { delayMs }),
+        flow.sleep("limit", 1000).then(() => "limit"),
+      ]),
+    );
+    await parents.pause();
+    await db.advance(2000);
+    await parents.resume();
+    expect(await parent()).toMatchObject({ state: "done", result });
+  });
 
   test("a parent that is a dead letter keeps the result of its child (temporalio/temporal#10639)", async () => {
     let hasBug = true;
@@ -449,21 +446,16 @@ describe("children", () => {
   test.each([
     ["waits (microsoft/duroxide#40)", async () => undefined],
     ["has finished (temporalio/sdk-php#113)", () => work(() => 1)],
-  ])(
-    "a child is refused if its id belongs to a job that %s",
-    async (_, prepare) => {
-      await kids.enqueue(1, { id: "c" });
-      await prepare();
-      await start((flow) =>
-        flow.child("kid", "kids", 1, { id: "c", undo: () => log.push("undo") }),
-      );
-      expect(await parent()).toMatchObject({
-        state: "undone",
-        error: expect.stringContaining('the id "c"'),
-      });
-      expect([log, (await kids.get("c"))?.state === "cancelled"]).toEqual([[], false]);
-    },
-  );
+  ])("a child is refused if its id belongs to a job that %s", async (_, prepare) => {
+    await kids.enqueue(1, { id: "c" });
+    await prepare();
+    await start((flow) => flow.child("kid", "kids", 1, { id: "c", undo: () => log.push("undo") }));
+    expect(await parent()).toMatchObject({
+      state: "undone",
+      error: expect.stringContaining('the id "c"'),
+    });
+    expect([log, (await kids.get("c"))?.state === "cancelled"]).toEqual([[], false]);
+  });
 
   test("a child is refused if its parent or an ancestor holds its key", async () => {
     await work(workflow((_, flow) => blocked(flow)));

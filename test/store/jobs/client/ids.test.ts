@@ -307,23 +307,20 @@ describe("replace", () => {
   test.each([
     ["is done", 0, ["v1", "v2"]],
     ["is delayed", HOUR, ["v1"]],
-  ])(
-    "redrive skips and names a dead letter whose successor %s",
-    async (_, delayMs, runs) => {
-      const attempts = record((job) => job.data === "v1" && job.deadLetter("no"));
-      const { id } = await queue.enqueue("v1", REPLACE);
-      await db.advance(100);
-      await queue.enqueue("v2", { ...REPLACE, delayMs });
-      await db.advance(100);
+  ])("redrive skips and names a dead letter whose successor %s", async (_, delayMs, runs) => {
+    const attempts = record((job) => job.data === "v1" && job.deadLetter("no"));
+    const { id } = await queue.enqueue("v1", REPLACE);
+    await db.advance(100);
+    await queue.enqueue("v2", { ...REPLACE, delayMs });
+    await db.advance(100);
 
-      for (const options of [{}, { id }])
-        expect(await queue.redrive(options)).toEqual({ redriven: 0, replaced: [id] });
+    for (const options of [{}, { id }])
+      expect(await queue.redrive(options)).toEqual({ redriven: 0, replaced: [id] });
 
-      await db.advance(100);
-      expect(dataOf(attempts)).toEqual(runs);
-      expect(await queue.get(id)).toMatchObject({ state: "dead" });
-    },
-  );
+    await db.advance(100);
+    expect(dataOf(attempts)).toEqual(runs);
+    expect(await queue.get(id)).toMatchObject({ state: "dead" });
+  });
 
   test("only the newest version is redriven, also if it came while the older one ran", async () => {
     const attempts = record(async (job) => {

@@ -449,21 +449,15 @@ test.each<[string, (flow: Flow) => Promise<unknown>]>([
   ["a parked step", (flow) => flow.step("read", readInvalidRow)],
   ["a signal", (flow) => flow.receive("go")],
   ["a child", child("charge")],
-])(
-  "a step that awaits %s does not keep a failed workflow from its undo",
-  async (_, ask) => {
-    await deploy(async (flow) => {
-      await pay(flow);
-      const sibling = ask(flow);
-      await Promise.all([
-        flow.step("use", () => sibling),
-        flow.step("no", ({ fail }) => fail("no")),
-      ]);
-    });
+])("a step that awaits %s does not keep a failed workflow from its undo", async (_, ask) => {
+  await deploy(async (flow) => {
+    await pay(flow);
+    const sibling = ask(flow);
+    await Promise.all([flow.step("use", () => sibling), flow.step("no", ({ fail }) => fail("no"))]);
+  });
 
-    expect(log).toEqual(["pay", "refund"]);
-  },
-);
+  expect(log).toEqual(["pay", "refund"]);
+});
 
 const removeWith = (module: typeof shop | typeof migrated) => {
   const users = db.table(module, "users");

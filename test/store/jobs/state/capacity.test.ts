@@ -29,18 +29,15 @@ async function addJobs(store: QueueStore): Promise<void> {
 test.each([
   ["a", ["b", "none"]],
   [undefined, ["a", "b"]],
-])(
-  "1,000 dead letters of the group %s stop only this group @slow",
-  async (group, others) => {
-    const store = new QueueStore();
-    await addLetters(store, group, 1_000);
+])("1,000 dead letters of the group %s stop only this group @slow", async (group, others) => {
+  const store = new QueueStore();
+  await addLetters(store, group, 1_000);
 
-    await addJobs(store);
+  await addJobs(store);
 
-    expect(await store.running(await store.worker())).toEqual(others);
-    expect(await store.status()).toMatchObject({ waiting: 1, stoppedGroups: 1 });
-  },
-);
+  expect(await store.running(await store.worker())).toEqual(others);
+  expect(await store.status()).toMatchObject({ waiting: 1, stoppedGroups: 1 });
+});
 
 test.each<StoreCommand>([
   { type: "delete-job", queue: "q", id: "a-1" },
@@ -48,22 +45,19 @@ test.each<StoreCommand>([
   { type: "delete-dead-letters", queue: "q", withProgress: false, after: 0 },
   { type: "remove-queue", queue: "q" },
   { ...CONFIGURE, maxDeadLetters: 3 },
-])(
-  "a group that a lower limit has stopped continues after $type",
-  async (command) => {
-    const store = new QueueStore();
-    await addLetters(store, "a", 2);
-    await addJobs(store);
-    await store.store.apply({ ...CONFIGURE, maxDeadLetters: 2 });
-    const worker = await store.worker();
-    expect(await store.running(worker)).toEqual(["b", "none"]);
+])("a group that a lower limit has stopped continues after $type", async (command) => {
+  const store = new QueueStore();
+  await addLetters(store, "a", 2);
+  await addJobs(store);
+  await store.store.apply({ ...CONFIGURE, maxDeadLetters: 2 });
+  const worker = await store.worker();
+  expect(await store.running(worker)).toEqual(["b", "none"]);
 
-    await store.store.apply(command);
+  await store.store.apply(command);
 
-    expect(await store.running(worker)).toContain("a");
-    expect(await store.status()).toMatchObject({ stoppedGroups: 0 });
-  },
-);
+  expect(await store.running(worker)).toContain("a");
+  expect(await store.status()).toMatchObject({ stoppedGroups: 0 });
+});
 
 test("a queue stops at ten times the limit of a group, unless its total limit is set", async () => {
   const store = new QueueStore();

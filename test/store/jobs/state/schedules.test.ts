@@ -361,15 +361,12 @@ test("an appointment in the past starts at once", async () => {
 test.each([
   [{ cron: "*/30 * * * * *" }, ["02:30:30Z", "02:31Z"]],
   [{ cron: undefined, everyMs: 22_500 }, ["02:30:22.500Z", "02:30:45Z"]],
-])(
-  "with %j, each occurrence adds a job with an id of its own",
-  async (times, expected) => {
-    const store = new ScheduledStore();
-    await store.schedule(times);
-    await store.lead("2030-01-01 02:30:01", "2030-01-01 02:30:31", "2030-01-01 02:31:01");
-    expect(await store.ids()).toEqual(expected.map((time) => `s/2030-01-01T${time}`));
-  },
-);
+])("with %j, each occurrence adds a job with an id of its own", async (times, expected) => {
+  const store = new ScheduledStore();
+  await store.schedule(times);
+  await store.lead("2030-01-01 02:30:01", "2030-01-01 02:30:31", "2030-01-01 02:31:01");
+  expect(await store.ids()).toEqual(expected.map((time) => `s/2030-01-01T${time}`));
+});
 
 async function skipsOf(store: ScheduledStore): Promise<string> {
   const [found] = (await store.query({ type: "schedules", after: undefined, limit: 1 })).schedules;

@@ -91,22 +91,19 @@ test.each([1, 24, 72])(
 test.each([
   { type: "delete-job", queue: "q", id: "order-7" },
   { type: "remove-queue", queue: "q" },
-] as const)(
-  "$type frees an id, and its next job has the whole age limit",
-  async (command) => {
-    const given = await forgotten();
-    const { store } = given;
-    await store.pass(20 * HOUR);
+] as const)("$type frees an id, and its next job has the whole age limit", async (command) => {
+  const given = await forgotten();
+  const { store } = given;
+  await store.pass(20 * HOUR);
 
-    expect(await store.store.apply(command)).toMatchObject({ status: "ok" });
+  expect(await store.store.apply(command)).toMatchObject({ status: "ok" });
 
-    expect(await store.enqueue("order-7", { data: "2" })).toBe("added");
-    await store.configure({ keepJobs: 0 });
-    await finishAll(given);
-    await store.pass(20 * HOUR);
-    expect(await store.enqueue("order-7", { data: "2" })).toBe("exists");
-  },
-);
+  expect(await store.enqueue("order-7", { data: "2" })).toBe("added");
+  await store.configure({ keepJobs: 0 });
+  await finishAll(given);
+  await store.pass(20 * HOUR);
+  expect(await store.enqueue("order-7", { data: "2" })).toBe("exists");
+});
 
 test("a generated id leaves no record", async () => {
   expect(await recordsOfIds(await forgotten({ nonce: undefined }))).toBe("none");

@@ -144,17 +144,14 @@ test("the member gets time of its own between different queries that were slow a
   expect(Math.min(...pauses())).toBeGreaterThanOrEqual(5);
 });
 
-test.each([50, 2000])(
-  "queries that only wait for %i ms soon run at the same time",
-  async (ms) => {
-    const { waiting } = await start();
-    const startedAt = world.cluster.clock.now();
+test.each([50, 2000])("queries that only wait for %i ms soon run at the same time", async (ms) => {
+  const { waiting } = await start();
+  const startedAt = world.cluster.clock.now();
 
-    await done(Promise.all(Array.from({ length: 30 }, () => waiting(ms))));
+  await done(Promise.all(Array.from({ length: 30 }, () => waiting(ms))));
 
-    expect(world.cluster.clock.now() - startedAt).toBeLessThan(8 * ms);
-  },
-);
+  expect(world.cluster.clock.now() - startedAt).toBeLessThan(8 * ms);
+});
 
 /** Returns the time in milliseconds that the calls take together. */
 async function timeOf(count: number, call: () => Promise<unknown>): Promise<number> {

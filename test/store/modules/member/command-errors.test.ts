@@ -131,47 +131,41 @@ function shopWith(Type: typeof Refusal) {
   });
 }
 
-test.each(REFUSALS)(
-  "isRefusal recognizes a %o, whose command has no effect",
-  async (Type) => {
-    const shop = shopWith(Type);
-    await using db = await testCluster({ modules: [shop] });
+test.each(REFUSALS)("isRefusal recognizes a %o, whose command has no effect", async (Type) => {
+  const shop = shopWith(Type);
+  await using db = await testCluster({ modules: [shop] });
 
-    for (const client of [db, db.connect()]) {
-      const error: unknown = await client
-        .use(shop)
-        .reserve()
-        .catch((caught: unknown) => caught);
+  for (const client of [db, db.connect()]) {
+    const error: unknown = await client
+      .use(shop)
+      .reserve()
+      .catch((caught: unknown) => caught);
 
-      expect([isRefusal(error, "TAKEN"), isRefusal(error, "OTHER")]).toEqual([true, false]);
-      expect(error).toMatchObject({ name: Type.name, fields: seat, outcome: "rejected" });
-    }
-    expect((await db.table(shop, "seats").get("A1")).value).toBeUndefined();
-    expect((await db.queue("mail").status()).waiting).toBe(0);
-  },
-);
+    expect([isRefusal(error, "TAKEN"), isRefusal(error, "OTHER")]).toEqual([true, false]);
+    expect(error).toMatchObject({ name: Type.name, fields: seat, outcome: "rejected" });
+  }
+  expect((await db.table(shop, "seats").get("A1")).value).toBeUndefined();
+  expect((await db.queue("mail").status()).waiting).toBe(0);
+});
 
-test.each(REFUSALS)(
-  "a workflow recognizes the %o of a step, also in a replay",
-  async (Type) => {
-    const shop = shopWith(Type);
-    await using db = await testCluster({ modules: [shop] });
-    const seen: unknown[] = [];
-    void db.queue("orders").work(
-      workflow(async (_, flow) => {
-        await flow
-          .step("reserve", () => db.use(shop).reserve(), { maxAttempts: 1 })
-          .catch((error: unknown) => seen.push(isRefusal(error, "TAKEN") && error.fields));
-        await flow.sleep("rest", 3_600_000);
-      }),
-    );
+test.each(REFUSALS)("a workflow recognizes the %o of a step, also in a replay", async (Type) => {
+  const shop = shopWith(Type);
+  await using db = await testCluster({ modules: [shop] });
+  const seen: unknown[] = [];
+  void db.queue("orders").work(
+    workflow(async (_, flow) => {
+      await flow
+        .step("reserve", () => db.use(shop).reserve(), { maxAttempts: 1 })
+        .catch((error: unknown) => seen.push(isRefusal(error, "TAKEN") && error.fields));
+      await flow.sleep("rest", 3_600_000);
+    }),
+  );
 
-    await db.queue("orders").enqueue(1);
-    await db.advance(2 * 3_600_000);
+  await db.queue("orders").enqueue(1);
+  await db.advance(2 * 3_600_000);
 
-    expect(seen).toEqual([seat, seat]);
-  },
-);
+  expect(seen).toEqual([seat, seat]);
+});
 
 const wide = (value: unknown) =>
   Object.fromEntries(Array.from({ length: 30 }, (_, at) => [at, value]));

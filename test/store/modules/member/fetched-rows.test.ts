@@ -66,20 +66,15 @@ test.each<[string, Command]>([
       for (let n = 0; n < 30; n += 1) accounts.get("ann")?.tags.splice(0, Number(n === 3));
     },
   ],
-])(
-  "a command that changes %s without set fails without effect",
-  async (_, command) => {
-    const message = expect.stringMatching(
-      /bank.run has changed the row "bank\/\w+\/ann".*call set/,
-    );
+])("a command that changes %s without set fails without effect", async (_, command) => {
+  const message = expect.stringMatching(/bank.run has changed the row "bank\/\w+\/ann".*call set/);
 
-    expect(await outcomeOf(command)).toMatchObject({
-      error: { code: "RAFT_COMMAND_FAILED", outcome: "rejected", message },
-      mark: undefined,
-      cents: 0,
-    });
-  },
-);
+  expect(await outcomeOf(command)).toMatchObject({
+    error: { code: "RAFT_COMMAND_FAILED", outcome: "rejected", message },
+    mark: undefined,
+    cents: 0,
+  });
+});
 
 test.each<[string, Command, number | undefined]>([
   ["sets the row", ({ accounts }, ann) => ((ann.cents += 50), accounts.set("ann", ann)), 50],

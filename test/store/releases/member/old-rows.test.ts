@@ -84,20 +84,17 @@ const renamed = defineModule("shop", {
 test.each<[string, (db: Client) => Promise<unknown>]>([
   ["put", (db) => db.table(renamed, "rows").put("z", { mail: "z", visits: 1 })],
   ["the command of a job", (db) => runOnce(db, (_, tx) => tx.use(renamed).visit())],
-])(
-  "%s can keep a renamed unique value, while new values wait",
-  async (_, write) => {
-    const { db, done, failure, outcome } = await migrating(renamed, (email) => ({ email }));
+])("%s can keep a renamed unique value, while new values wait", async (_, write) => {
+  const { db, done, failure, outcome } = await migrating(renamed, (email) => ({ email }));
 
-    await done(write(db));
+  await done(write(db));
 
-    const stealing = db
-      .table(renamed, "rows")
-      .put("z", { mail: "99", visits: 0 }, { timeoutMs: 500 });
-    expect(await failure(stealing)).toMatchObject({ code: "RAFT_NOT_READY" });
-    expect(await outcome()).toEqual([{ mail: "z", visits: 1 }, "running"]);
-  },
-);
+  const stealing = db
+    .table(renamed, "rows")
+    .put("z", { mail: "99", visits: 0 }, { timeoutMs: 500 });
+  expect(await failure(stealing)).toMatchObject({ code: "RAFT_NOT_READY" });
+  expect(await outcome()).toEqual([{ mail: "z", visits: 1 }, "running"]);
+});
 
 test("the steps of a migration do not wait for heartbeats", async () => {
   const { clock, outcome } = await migrating(scaled, () => 1);
