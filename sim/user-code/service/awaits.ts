@@ -68,7 +68,7 @@ export function placeInCode(): string | undefined {
   const frames = [...(new Error("here").stack ?? "").matchAll(/([^\s(]+:\d+):\d+\)?$/gm)];
   const places = frames.map(([, place = ""]) => place.replaceAll("\\", "/"));
   // The first frame is this function.
-  const root = places[0]?.replace(/sim\/simulate\/(?:service\/)?[^/]*$/, "");
+  const root = places[0]?.replace(/sim\/user-code\/(?:service\/)?[^/]*$/, "");
   const foreign = [`${root}sim/`, `${root}src/`, "node:"];
   const own = places.find((place) => !foreign.some((start) => place.startsWith(start)));
   return own?.replace(/^.*\//, "");
