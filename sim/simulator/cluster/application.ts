@@ -1,7 +1,7 @@
 /**
  * The part of a simulation that depends on the replicated state machine: its code, its clients and its
  * checks. `store/application.ts` implements it for the key-value store, `raft/application.ts` for a trivial state machine, and
- * `simulate/state-machine/application.ts` for a user's one. The rest of the simulator is independent of them.
+ * `user-code/state-machine/application.ts` for a user's one. The rest of the simulator is independent of them.
  */
 
 import type { ApplicationChecks } from "../safety/application-checks.ts";

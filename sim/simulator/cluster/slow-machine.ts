@@ -7,7 +7,7 @@ import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts"
 
 /**
  * Maximum time for which a snapshot waits for commands: they may stop coming, and a snapshot can have thousands of
- * steps. `simulate/state-machine/snapshot-under-load.ts` covers the other steps.
+ * steps. `user-code/state-machine/snapshot-under-load.ts` covers the other steps.
  */
 const MAX_SNAPSHOT_WAIT_US = 500_000;
 
