@@ -10,6 +10,7 @@ import { expect, onTestFinished, test, vi } from "vitest";
 import { simulate } from "../../sim/user-code/index.ts";
 import { jsonCommand, jsonState } from "../../src/raft/index.ts";
 import { stateMachineConformance } from "../../src/store/testing/index.ts";
+import { Journal } from "../support/journal.ts";
 import { temporaryFolder } from "../tools/cli/support.ts";
 
 const root = fileURLToPath(new URL("../..", import.meta.url));
@@ -21,7 +22,7 @@ const counter = () =>
     commands: { add: (state, add: number) => (state.total += add) },
   });
 
-const commands = () => Array.from({ length: 20 }, (_, add) => jsonCommand("add", add));
+const commands = () => Array.from({ length: 20 }, (_, add) => Buffer.from(`${add}`));
 
 const simulateCounter = () =>
   simulate({
@@ -56,7 +57,7 @@ test("fake timers do not change a simulation", async () => {
 
 test("the conformance suite for state machines ends under fake timers", async () => {
   const cases = stateMachineConformance(
-    { create: counter, commands, queries: () => [undefined] },
+    { create: () => new Journal(), commands, queries: () => [undefined] },
     1,
   );
   useFakeTimers();
@@ -64,6 +65,17 @@ test("the conformance suite for state machines ends under fake timers", async ()
   for (const { run } of cases) await run();
 
   expect(cases).not.toEqual([]);
+});
+
+test("the conformance suite sends the author of a definition to simulate", async () => {
+  const [first] = stateMachineConformance({
+    create: counter,
+    commands,
+    queries: () => [undefined],
+  });
+
+  await expect(first?.run()).rejects.toThrow("test a definition with simulate or scenario");
+  expect((await simulateCounter()).hash).toBeTypeOf("string");
 });
 
 /** Opens a log and tables with the built code in `library`, in another process. Returns a line for each of them. */

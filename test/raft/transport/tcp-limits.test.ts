@@ -41,15 +41,15 @@ test("the limit for open files comes from the shell on systems without /proc", (
   expect(limit).toBe(100);
 });
 
-test("the TCP transport does not load koffi", () => {
+test("the TCP transport with a secret does not load koffi", () => {
   const loaded = run(
     "-n $(ulimit -n)",
     `import { createRequire } from "node:module";
      import { TcpTransport } from "./tcp.js";
      import { TcpClientLink } from "./tcp-client.js";
      new TcpClientLink();
-     const transport = new TcpTransport();
-     await transport.start({ address: "127.0.0.1:0" }, {});
+     const transport = new TcpTransport({ secret: "s".repeat(32) });
+     await transport.start({ address: "127.0.0.1:0", name: "n1" }, {});
      await transport.close();
      const files = Object.keys(createRequire(process.cwd() + "/x.js").cache);
      console.log(JSON.stringify(files.filter((file) => file.includes("koffi"))));`,

@@ -86,5 +86,5 @@ test("quorate log shows the results of commands that share an entry as text @slo
 
   const { stdout } = await promisify(execFile)(process.execPath, [PROGRAM, "log", data]);
 
-  expect(stdout).toContain(String.raw`\nsave\t1710\nsave\t3505`);
+  expect(stdout).toMatch(/calls={"save":2} .*\\nsave\\t1710\\n.*save\\t3505/);
 });

@@ -15,8 +15,12 @@ async function outputOf(program: string): Promise<string> {
     const options = { storage: memoryStorage(), timeoutMs: 120_000 };
     const member = await replicate({ ...v1, version: 2, previous: v1, ...options });
     const codeOf = (call) => call.then(() => "ok", ({ code }) => code);
-    const many = async (input) =>
-      [...new Set(await Promise.all(Array.from({ length: 1000 }, () => codeOf(member.propose("any", input)))))].join();
+    const many = async (input) => {
+      const stop = new AbortController();
+      const calls = Array.from({ length: 1000 }, () => codeOf(member.propose("any", input, { signal: stop.signal })));
+      stop.abort();
+      return [...new Set(await Promise.all(calls))].join();
+    };
     console.log(await (async () => { ${program} })(), await codeOf(member.propose("any")));
     await member.close();`;
   const flags = ["--max-old-space-size=128", "--input-type=module", "--eval", code];
@@ -39,10 +43,8 @@ test.each([
 test.each(["await member.ready();", ""])(
   "1,000 calls of 1 MiB overload it after %j",
   async (start) => {
-    const output = await outputOf(
-      `${start} return many(Array.from({ length: 55_000 }, Math.random));`,
-    );
+    const output = await outputOf(`${start} return many(Array(1000).fill("x".repeat(1000)));`);
 
-    expect(output).toBe("ok,RAFT_OVERLOADED ok");
+    expect(output).toBe("RAFT_ABORTED,RAFT_OVERLOADED ok");
   },
 );
