@@ -752,9 +752,8 @@ test("the functions and tests in the Figure 2 table exist", () => {
       }
     }
     const [, file = "", name = ""] = /^([\w-]+): (.*)$/.exec(checked) ?? [];
-    expect(
-      readFileSync(join(root, "test", "core", `${file}.test.ts`), "utf8"),
-      line,
-    ).toContain(name);
+    expect(readFileSync(join(root, "test", "core", `${file}.test.ts`), "utf8"), line).toContain(
+      name,
+    );
   }
 });

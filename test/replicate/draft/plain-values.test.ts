@@ -165,16 +165,17 @@ test("a read that changes a date or bytes changes only its own copy", () => {
 type Row = { id: number; done: boolean };
 const rows = (): Row[] => Array.from({ length: 5000 }, (_, id) => ({ id, done: false }));
 
+const large = () => ({
+  list: rows(),
+  done: [] as Row[],
+  map: new Map(rows().entries()),
+  byName: Object.fromEntries(rows().map((row) => [`r${row.id}`, row])),
+  numbers: rows().map(({ id }) => id % 100),
+  boards: [{ cards: rows() }],
+  bits: new Uint8Array(100_000),
+});
+
 describe("the patch for a change among 5,000 rows", () => {
-  const large = () => ({
-    list: rows(),
-    done: [] as Row[],
-    map: new Map(rows().entries()),
-    byName: Object.fromEntries(rows().map((row) => [`r${row.id}`, row])),
-    numbers: rows().map(({ id }) => id % 100),
-    boards: [{ cards: rows() }],
-    bits: new Uint8Array(100_000),
-  });
   const row = { id: 70.5, done: true };
   const deeplyFrozen = <Value>(value: Value): Value => {
     if (typeof value === "object" && !ArrayBuffer.isView(value) && !Object.isFrozen(value))
