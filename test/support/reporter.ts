@@ -1,5 +1,6 @@
 /** Vitest's reporter for the tiers. It prints only the progress, the failures and the summary. */
 
+import type { RunnerTask, RunnerTestFile } from "vitest";
 import { DefaultReporter } from "vitest/node";
 import type { TestCase, TestModule, TestSpecification } from "vitest/node";
 
@@ -35,5 +36,25 @@ export default class extends DefaultReporter {
     this.#counts.ended += 1;
   }
 
+  /** Leaves out the tests of other tiers. They share files with this one, so Vitest would count them as skipped. */
+  override reportTestSummary(files: RunnerTestFile[], errors: unknown[], leaks: number): void {
+    const { mode } = this.ctx.config;
+    const own = ["fast", "slow", "nightly"].includes(mode)
+      ? files.flatMap((file) => withinTier(file, mode))
+      : files;
+    super.reportTestSummary(own, errors, leaks);
+  }
+
   override printTestModule(): void {}
+}
+
+/** Returns a task with only the tests of one tier, or nothing if it has none. */
+function withinTier<Task extends RunnerTask>(task: Task, tier: string): Task[] {
+  const hasRun = task.mode !== "skip";
+  if (task.type === "test") {
+    const own = ["nightly", "slow"].find((tag) => task.tags?.includes(tag)) ?? "fast";
+    return hasRun || own === tier ? [task] : [];
+  }
+  const tasks = task.tasks.flatMap((each) => withinTier(each, tier));
+  return hasRun || tasks.length > 0 ? [{ ...task, tasks }] : [];
 }

@@ -37,7 +37,11 @@ const TOTALS = {
 
 describe("a jsonState", () => {
   const cases = quickConformance({
-    create: (): StateMachine<number, void, Totals> => jsonState(TOTALS),
+    // The suite refuses a definition, because users would pass it commands.
+    create(): StateMachine<number, void, Totals> {
+      const machine = jsonState(TOTALS);
+      return Object.assign(machine, { extension: undefined });
+    },
     // The entries that a leader makes of the commands. Each run has two parts.
     commands(seed) {
       const leader = loneMachine(TOTALS, 20);
