@@ -46,8 +46,10 @@ test("a million rows go through a release, a kill and a wiped member without a l
     await ask("close").then(kill);
     await (await restart(n)).ask("ready");
   }
-  for (const { ask } of members) expect(await ask("version")).toBe(2);
-  // The snapshot after the switch holds commands, too.
+  // An upgrade of this size costs an election, during which the last member becomes ready.
+  for (const { ask } of members)
+    await expect.poll(() => ask("version"), { timeout: 240_000 }).toBe(2);
+  // The snapshot after the switch runs next to these commands.
   const rounds = waits.length;
   await expect.poll(() => waits.length, { timeout: 120_000 }).toBeGreaterThan(rounds + 600);
   const longest = waits.toSorted((a, b) => b - a).slice(0, 10);
