@@ -38,7 +38,7 @@ import { PROFILES } from "../simulator/schedule/schedule.ts";
 import type { ActionType, FaultProfile } from "../simulator/schedule/action.ts";
 import { isKept, type DefinitionCalls } from "./operation.ts";
 import { innerOf } from "./state-machine/definition-checks.ts";
-import type { ExtendedMachine } from "../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../src/raft/interfaces/hooks/hooks.ts";
 
 /** Options of `simulate`. Only `stateMachine` and `workload` are required. */
 export interface SimulateOptions<Machine extends StateMachine, Model = undefined> {
@@ -406,7 +406,7 @@ function checked(stateMachine: ExtendedMachine): StateMachine {
       "stateMachine() uses levelTables, but simulated time cannot wait for real files: pass memoryTables() in this test",
     ]);
   // The checks look for the commands of the workload in the log.
-  if (stateMachine.extension?.encodeCommand !== undefined)
+  if (stateMachine.raftHooks?.admission?.encodeCommand !== undefined)
     throwIfInvalid(["stateMachine() must return the state machine itself, without withClients"]);
   return stateMachine;
 }

@@ -6,23 +6,22 @@
  */
 
 // A state machine that asks more of its node than `StateMachine` does.
+export type { AgreedTime, Stamper } from "./interfaces/hooks/wall-time.ts";
 export type {
-  AgreedTime,
   Announcer,
   AnnouncingMember,
   ExtendedCluster,
-  ExtendedMachine,
   LedMember,
-  Stamper,
-} from "./interfaces/extension.ts";
+} from "./interfaces/hooks/announcer.ts";
+export type { ExtendedMachine, Hooks } from "./interfaces/hooks/hooks.ts";
 export { repeated } from "./interfaces/waiting.ts";
 
 // Its part in serving clients: it checks their rights, rewrites their commands, and runs their queries.
 export type { CompletionHandler } from "./interfaces/results.ts";
 export type { CommandRights } from "./server/authorization.ts";
 export type { ClientCommand, Reader, Rewriter } from "./server/server.ts";
-export { serverRules, withExtension } from "./server/with-clients.ts";
-export type { OwnServer, ServerExtension } from "./server/with-clients.ts";
+export { serverRules, withHooks } from "./server/with-clients.ts";
+export type { OwnServer, ServerParts } from "./server/with-clients.ts";
 
 // A client of its own, on top of sessions and retries.
 export { Calls, READ_TYPES } from "./client/calls.ts";

@@ -351,8 +351,8 @@ test("the backup of a member that has stopped before the move has the records of
   });
   const compacted = { index: 2, term: 1 };
   const snapshot = { ...state.snapshot, id: "id", lastIncluded: compacted };
-  const extension = { files: to.tables.files };
-  const machine = Object.assign(to.tables, { apply: () => [], query: () => undefined, extension });
+  const raftHooks = { files: to.tables.files };
+  const machine = Object.assign(to.tables, { apply: () => [], query: () => undefined, raftHooks });
 
   const backup = await backupOfStorage(
     storage,

@@ -3,7 +3,7 @@
 import type { LogIndex } from "../../../src/core/types.ts";
 import { loadWhenOpen } from "../../../src/tables/load-when-open.ts";
 import { wrapped } from "./wrapped-machine.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 /**
  * Sets `readsFlushedState`, and calls `fail` if the node breaks a promise to a durable state. Calls `onCapture` with the index of the last

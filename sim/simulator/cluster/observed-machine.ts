@@ -3,7 +3,7 @@
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { loadWhenOpen } from "../../../src/tables/load-when-open.ts";
 import { wrapped } from "./wrapped-machine.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 export interface MachineObserver {
   readonly onApplied: (commands: readonly AppliedCommand[], results: readonly unknown[]) => void;
@@ -34,7 +34,9 @@ export function observed<Result, Query, Answer>(
       const results = machine.apply(commands, maxBytes);
       const report = (all: readonly Result[]): void =>
         observer.onApplied(
-          machine.extension?.stopsEarly === true ? commands.slice(0, all.length) : commands,
+          machine.raftHooks?.applying?.stopsEarly === true
+            ? commands.slice(0, all.length)
+            : commands,
           all,
         );
       if (results instanceof Promise) {

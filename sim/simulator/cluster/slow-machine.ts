@@ -3,7 +3,7 @@
 import { isPromise } from "../../../src/raft/util/promises.ts";
 import { KIND, type Actor, type Scheduler } from "../engine/scheduler.ts";
 import { wrapped } from "./wrapped-machine.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 /**
  * Maximum time for which a snapshot waits for commands: they may stop coming, and a snapshot can have thousands of

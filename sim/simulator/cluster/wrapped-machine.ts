@@ -3,19 +3,19 @@
 import { whenDiskIsFull } from "../../../src/raft/interfaces/state-machine.ts";
 import type { StateRecord } from "../../../src/raft/interfaces/verification.ts";
 import { MISREAD_TABLE } from "../safety/messages.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 /** Returns a state machine that passes everything on to `machine`. A wrapper replaces some of its properties. */
 export function wrapped<Result, Query, Answer>(
   machine: ExtendedMachine<Result, Query, Answer>,
 ): Required<ExtendedMachine<Result, Query, Answer>> {
-  const { name, formatVersion, durable, extension } = machine;
+  const { name, formatVersion, durable, raftHooks } = machine;
   return {
     name,
     formatVersion,
     durable,
     // A wrapper may read or change the chunks, so they cannot be files.
-    extension: { ...extension, files: undefined },
+    raftHooks: { ...raftHooks, files: undefined },
     apply: (commands, maxBytes) => machine.apply(commands, maxBytes),
     checkCommand: (payload) => machine.checkCommand?.(payload),
     query: (...asked) => machine.query(...asked),

@@ -7,7 +7,8 @@ import { ChecksumChecks } from "./checks.ts";
 import { checksumMachine } from "./machine.ts";
 import { metadataMachine, usesMetadata } from "./metadata-machine.ts";
 import { DirectWorkload, type DirectCall } from "./workload.ts";
-import type { ExtendedCluster, ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedCluster } from "../../../src/raft/interfaces/hooks/announcer.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 /** Time in microseconds for which a new release needs a vote. */
 const CANARY_US = 10_000_000;
@@ -39,7 +40,7 @@ function withRelease(
     onAnswer: () => undefined,
   };
   return {
-    stateMachine: Object.assign(machine, { extension: { ...machine.extension, announcer } }),
+    stateMachine: Object.assign(machine, { raftHooks: { ...machine.raftHooks, announcer } }),
     whileLeading({ members }: ExtendedCluster) {
       const newest = Math.max(
         ...(members?.all ?? []).map((each) => Number(each.announcement ?? 0)),

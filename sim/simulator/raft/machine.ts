@@ -5,7 +5,7 @@
 
 import type { Tables, ValueCodec } from "../../../src/raft/interfaces/tables.ts";
 import { digestOf } from "../util/rolling-hash.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 /** Minimum size of a command that the state keeps. */
 const LARGE_BYTES = 1000;

@@ -7,7 +7,8 @@ import type { AnyDefinition } from "../../../src/replicate/definition/definition
 import { stateMachineOf } from "../../../src/replicate/definition/json-state.ts";
 import type { Machine } from "../../../src/replicate/definition/machine.ts";
 import type { Clock } from "../../../src/raft/interfaces/clock.ts";
-import type { Runner, Supervised } from "../../../src/raft/interfaces/extension.ts";
+import type { Runner } from "../../../src/raft/interfaces/hooks/runner.ts";
+import type { Supervised } from "../../../src/raft/interfaces/hooks/supervised.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import { DefinitionCalls, MemberCalls } from "../../../src/replicate/member/calls.ts";
 import type {
@@ -93,7 +94,7 @@ export class Replicas<Note> {
   /** Implements `Application.member`. */
   member({ slot, clock, limits }: MemberPlace, definition: AnyDefinition): ApplicationMember {
     const defined = stateMachineOf(definition, limits);
-    const { runner, supervised } = defined.extension ?? {};
+    const { runner, supervised } = defined.raftHooks ?? {};
     this.machines.set(slot, defined.machine);
     if (this.#parts.isSlow) slowDown(supervised as Supervised, this.#rng);
     this.#runs.watch(runner as Runner, { onEnd: (run, isLogged) => this.#count(run, isLogged) });

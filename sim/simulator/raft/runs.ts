@@ -4,7 +4,7 @@
  */
 
 import type { EntryId } from "../../../src/core/types.ts";
-import type { Runner } from "../../../src/raft/interfaces/extension.ts";
+import type { Runner } from "../../../src/raft/interfaces/hooks/runner.ts";
 
 /** A run that a leader has begun. */
 export interface SeenRun<Note> {

@@ -22,7 +22,7 @@ import { checkWakeUps } from "./checks/wake-ups.ts";
 import { StoreWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
 import { notaryFor } from "./features/unique-index-rollout.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 export const kvApplication: Application<KeyOperation> = {
   member: ({ schedule, limits, scheduler, slot, clock, store, report, excuses }) => {
@@ -55,7 +55,7 @@ export const kvApplication: Application<KeyOperation> = {
       ...member,
       onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
     });
-    const { announcer } = (member.stateMachine as ExtendedMachine).extension ?? {};
+    const { announcer } = (member.stateMachine as ExtendedMachine).raftHooks ?? {};
     return {
       ...recorded,
       release: announcer instanceof OwnRelease ? announcer.release?.id : undefined,

@@ -16,7 +16,7 @@ import { memoryTables } from "../../../src/tables/memory.ts";
 import { decodeSnapshot, splitPath } from "../../../src/tables/records.ts";
 import { Rng } from "../../simulator/util/random.ts";
 import { oddLog, SESSION_LIMITS } from "./log.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 export interface Habits {
   /** Maximum number of commands in a batch. */

@@ -37,7 +37,8 @@ import { stateLine, valueText } from "../operation.ts";
 import { seeded, seedGlobals } from "./seeded-globals.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import type { Plan } from "../shorten.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
+import type { Stamping } from "../../../src/raft/interfaces/hooks/wall-time.ts";
 
 /** Jobs that the workload has delayed by more than this number of milliseconds do not have to run. */
 const LONG_DELAY_MS = 30_000;
@@ -123,10 +124,10 @@ export class JobsApplication implements Application {
         ),
     });
     // The wall clock jumps by hours, so that schedules occur. Keys must not end because of that.
-    const { extension = {} } = member.stateMachine as ExtendedMachine;
-    const { stamper } = extension;
-    if (scheduler.steadyClocks === undefined)
-      extension.stamper = (term) => stamper?.(term, undefined);
+    const { raftHooks = {} } = member.stateMachine as ExtendedMachine;
+    const { stamper } = raftHooks;
+    const steady: Stamping = (term) => stamper?.(term, undefined);
+    if (scheduler.steadyClocks === undefined) Object.assign(raftHooks, { stamper: steady });
     return { ...member, release: isNew ? "new" : "old" };
   }
 

@@ -32,7 +32,7 @@ import type { CustomOptions } from "../options.ts";
 import { Exchange, Service, type Submit } from "./connection.ts";
 import { checkInvariantResult, problemAtEnd } from "../settles.ts";
 import { CustomWorkload } from "./workload.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 import { cloned } from "./release-check.ts";
 
 /** Names of the options whose functions can find a violation. The violation has the same name. */
@@ -107,7 +107,7 @@ export class CustomApplication implements Application<CustomOperation> {
     return new CustomWorkload({
       world,
       workload: definition ? definitionWorkload(definition, workload) : workload,
-      leaderWrites: (whileLeading ?? sample.extension?.supervised) !== undefined,
+      leaderWrites: (whileLeading ?? sample.raftHooks?.supervised) !== undefined,
       untilRest: () => {
         const versions = [...(innerOf(sample)?.versions.values() ?? [])];
         // The option has priority, and may always return a command.
@@ -166,7 +166,7 @@ export class CustomApplication implements Application<CustomOperation> {
 
   /** Watches the runs, the decisions and the functions of a definition on one member. */
   #watch(slot: number, machine: ExtendedMachine, inner: Machine): void {
-    const { runner, supervised } = machine.extension ?? {};
+    const { runner, supervised } = machine.raftHooks ?? {};
     if (runner === undefined || supervised === undefined) return;
     this.definitionChecks.watch(inner);
     this.#runs.watch(runner, { onDone: (run) => this.definitionChecks.onRun(run, machine) });
@@ -257,7 +257,7 @@ export class CustomApplication implements Application<CustomOperation> {
 /** Returns the bytes that a member proposes for a command. Throws a `RaftError` if the member rejects it. */
 function payloadOf(machine: ExtendedMachine, command: Uint8Array | NamedCall): Uint8Array {
   if (!(command instanceof NamedCall))
-    return machine.extension?.prepareCommand?.(command) ?? command;
+    return machine.raftHooks?.admission?.prepareCommand?.(command) ?? command;
   const inner = innerOf(machine) as Machine;
   // `replicate` waits here, and the simulated client retries.
   if (inner.header.version === 0 && inner.versions.size > 1)

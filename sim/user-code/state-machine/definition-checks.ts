@@ -1,7 +1,7 @@
 /** Watches the functions of a definition on the members of a run. It reports the mistakes that would only fail a call in production. */
 
 import { inspect } from "node:util";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 import type { Report } from "../../../src/replicate/definition/coordinator.ts";
 import { commandFrom, describeThrown, MARK } from "../../../src/replicate/definition/commands.ts";
 import type {
@@ -31,7 +31,7 @@ const REFUSED_WRITE = "a read cannot change the state";
 
 /** Returns the state machine inside a `jsonState`, or `undefined` for another state machine. */
 export function innerOf(outer: ExtendedMachine): Machine | undefined {
-  return outer.extension?.supervised && (outer as { machine?: Machine }).machine;
+  return outer.raftHooks?.supervised && (outer as { machine?: Machine }).machine;
 }
 
 /** The default digest of a `jsonState`. Until the log has `initial`, each member has that of its own code. */
@@ -101,7 +101,7 @@ export class DefinitionChecks {
   /** Looks at the results and the patch of a run. A value that cannot be stored fails its command only after the function has returned. */
   onRun({ payload, entries }: SeenRun<unknown>, machine: ExtendedMachine): void {
     if (hasMark(payload, MARK.upgrade) && entries.length === 0) {
-      const report = JSON.parse(machine.extension?.announcer?.announcement ?? "{}") as Report;
+      const report = JSON.parse(machine.raftHooks?.announcer?.announcement ?? "{}") as Report;
       // The marks of a `privateText` would only disturb here.
       const thrown = report.failedUpgrade?.replace(/^«\w+: |»$/g, "");
       return this.#report({ property: "exception", text: `upgrade has a bug: ${thrown}` });

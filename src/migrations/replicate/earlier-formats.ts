@@ -5,7 +5,7 @@ import { Views } from "../../replicate/draft/views.ts";
 import { nextTurn, SLICE_MS } from "../../replicate/definition/held-state.ts";
 import type { Machine } from "../../replicate/definition/machine.ts";
 import { isRaftError, messageOf, rejection, type RaftError } from "../../raft/errors.ts";
-import type { MachineHost } from "../../raft/interfaces/extension.ts";
+import type { MachineHost } from "../../raft/interfaces/hooks/supervised.ts";
 import type { AppliedCommand } from "../../raft/interfaces/state-machine.ts";
 import type { StateRecord } from "../../raft/interfaces/verification.ts";
 import { privateText } from "../../raft/util/logging.ts";

@@ -11,13 +11,9 @@ import type { LogIndex, Term } from "../../core/types.ts";
 import { reportsOf, UNREACHABLE_AFTER_MS } from "../../replicate/definition/coordinator.ts";
 import type { Coordinator, Notice, Report } from "../../replicate/definition/coordinator.ts";
 import { unchanged } from "../../replicate/definition/runner.ts";
-import type {
-  Announcer,
-  LedMember,
-  LedMembers,
-  MachineHost,
-} from "../../raft/interfaces/extension.ts";
-import type { Run, Runner, RunPlace, Supervised } from "../../raft/interfaces/extension.ts";
+import type { Announcer, LedMember, LedMembers } from "../../raft/interfaces/hooks/announcer.ts";
+import type { MachineHost, Supervised } from "../../raft/interfaces/hooks/supervised.ts";
+import type { Run, Runner, RunPlace } from "../../raft/interfaces/hooks/runner.ts";
 import type { DefinitionStatus } from "../../raft/interfaces/members.ts";
 import type { LedCluster } from "../../raft/interfaces/state-machine.ts";
 import { needsFormerBuild, type Decision, type Exceptions } from "./command-replay.ts";

@@ -6,7 +6,7 @@
  */
 
 import type { LogIndex } from "../../core/types.ts";
-import type { MachineHost } from "../../raft/interfaces/extension.ts";
+import type { MachineHost } from "../../raft/interfaces/hooks/supervised.ts";
 import type { AppliedCommand } from "../../raft/interfaces/state-machine.ts";
 
 type Position = Pick<AppliedCommand, "index" | "term">;

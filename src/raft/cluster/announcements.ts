@@ -7,7 +7,7 @@ import { hasQuorum } from "../../core/quorum.ts";
 import { configurationOf, type Leadership, type RaftState } from "../../core/state.ts";
 import { transferTargetOf } from "../../core/transfer.ts";
 import type { NodeId } from "../../core/types.ts";
-import type { LedMember, LedMembers, VoteAdvice } from "../interfaces/extension.ts";
+import type { LedMember, LedMembers, VoteAdvice } from "../interfaces/hooks/announcer.ts";
 import type { Announcement } from "../interfaces/transport.ts";
 import { ABSENT_AFTER } from "./discovery/voter-plan.ts";
 import type { Handlers, Host, Part, PartSettings } from "./part.ts";
@@ -42,7 +42,7 @@ export class Announcements implements Part {
 
   /** See `Announcer.waitingFor`. */
   get remark(): string | undefined {
-    const { announcer } = this.#settings.extension;
+    const { announcer } = this.#settings.hooks;
     if (announcer?.isReady !== false || this.#state.leader === undefined)
       return announcer?.waitingFor;
     return announcer.waitingFor ?? `it ${announcer.progress ?? "has not caught up with a leader"}`;
@@ -53,7 +53,7 @@ export class Announcements implements Part {
    * turn and each `apply`.
    */
   announce(): void {
-    const text = this.#settings.extension.announcer?.announcement;
+    const text = this.#settings.hooks.announcer?.announcement;
     const { leader: to, currentTerm: term, now, options } = this.#state;
     if (text === undefined || to === undefined || to === options.id) return;
     if (term !== this.#sent.term || text !== this.#sent.text)
@@ -72,18 +72,18 @@ export class Announcements implements Part {
   }
 
   #receive({ type, from, text }: Announcement): void {
-    const { extension, logger } = this.#settings;
+    const { hooks, logger } = this.#settings;
     const peer = this.#state.leadership?.progress.get(from);
     if (type === "Announcement" && peer !== undefined) this.#texts.set(peer, text);
     if (type === "AnnouncementResponse" && from === this.#state.leader)
-      extension.announcer?.onAnswer(text, { logger, read: this.#node.read });
+      hooks.announcer?.onAnswer(text, { logger, read: this.#node.read });
   }
 
   /** Implements `LedCluster.members`. */
   membersOf(leadership: Leadership): LedMembers | undefined {
-    const { extension, transport } = this.#settings;
+    const { hooks, transport } = this.#settings;
     const { now, options } = this.#state;
-    if (extension.announcer === undefined) return undefined;
+    if (hooks.announcer === undefined) return undefined;
     const configuration = configurationOf(this.#state);
     // Measures silence only up to the previous call. Otherwise all members would seem unreachable after a pause of this process.
     const listedAt = this.#listedAt;
@@ -97,7 +97,7 @@ export class Announcements implements Part {
       return {
         id,
         name: nameOf(id),
-        announcement: isSelf ? extension.announcer?.announcement : peer && this.#texts.get(peer),
+        announcement: isSelf ? hooks.announcer?.announcement : peer && this.#texts.get(peer),
         silentMs,
         isUnreachable: silentMs > ABSENT_AFTER * options.electionTimeoutMs,
         formatVersion: (isSelf ? this.#settings : this.#node.members.introductionOf(id))

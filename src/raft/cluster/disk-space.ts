@@ -10,7 +10,7 @@ import { isVoter } from "../../core/membership.ts";
 import { configurationOf, type RaftState } from "../../core/state.ts";
 import type { LogIndex, NodeId } from "../../core/types.ts";
 import { isRaftError, messageOf, rejection, type RaftError } from "../errors.ts";
-import type { Run } from "../interfaces/extension.ts";
+import type { Run } from "../interfaces/hooks/runner.ts";
 import { whenDiskIsFull } from "../interfaces/state-machine.ts";
 import type { DiskUsage, SpaceLevel } from "../interfaces/storage.ts";
 import type { SpaceReport } from "../interfaces/transport.ts";

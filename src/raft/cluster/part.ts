@@ -7,7 +7,9 @@ import type { RaftState } from "../../core/state.ts";
 import type { LogIndex, Member } from "../../core/types.ts";
 import type { RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
-import type { AnnouncingMember, Extension, MachineLoad } from "../interfaces/extension.ts";
+import type { AnnouncingMember } from "../interfaces/hooks/announcer.ts";
+import type { NodeHooks } from "../interfaces/hooks/hooks.ts";
+import type { MachineLoad } from "../interfaces/hooks/supervised.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import type { StateMachine } from "../interfaces/state-machine.ts";
 import type { Storage } from "../interfaces/storage.ts";
@@ -97,8 +99,7 @@ export interface PartSettings {
   readonly zone: string;
   readonly ephemeralDisk: boolean;
   readonly stateMachine: StateMachine;
-  /** The extension of the state machine, or an empty one. */
-  readonly extension: Extension;
+  readonly hooks: Pick<NodeHooks, "announcer" | "stamper" | "applying">;
   readonly load: MachineLoad;
   readonly stateMachineName: string;
   /** The highest format version that the state machine supports. */

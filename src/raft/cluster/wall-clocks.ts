@@ -59,7 +59,7 @@ export class WallClocks implements Part {
     this.#settings = settings;
     this.#node = node;
     this.#state = node.state;
-    this.#isUsed = settings.extension.stamper !== undefined;
+    this.#isUsed = settings.hooks.stamper !== undefined;
     this.#readings.set(settings.raft.id, OWN);
   }
 
@@ -86,8 +86,8 @@ export class WallClocks implements Part {
   stamped(commands: readonly Uint8Array[]): readonly Uint8Array[] {
     const { leadership, currentTerm } = this.#state;
     if (commands.length === 0 || leadership === undefined) return commands;
-    const { extension, limits } = this.#settings;
-    const stamp = extension.stamper?.(currentTerm, this.#originOf(leadership));
+    const { hooks, limits } = this.#settings;
+    const stamp = hooks.stamper?.(currentTerm, this.#originOf(leadership));
     if (stamp === undefined) return commands;
     return commands.map((command) => {
       const stamped = stamp(command);

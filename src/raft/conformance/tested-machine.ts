@@ -1,7 +1,7 @@
 /** Calls a state machine under test as a node would. */
 
 import { sortedByKey } from "../codec/text.ts";
-import type { ExtendedMachine } from "../interfaces/extension.ts";
+import type { ExtendedMachine } from "../interfaces/hooks/hooks.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { messageOf } from "../errors.ts";
 import type { AppliedCommand, MetadataChange, StateMachine } from "../interfaces/state-machine.ts";
@@ -19,7 +19,7 @@ export class Tested {
   constructor(machine: StateMachine) {
     throwIfInvalid(stateMachineRule("the state machine", machine));
     // Its `apply` takes the patches that a leader has made, and not the commands.
-    if ((machine as ExtendedMachine).extension?.runner !== undefined)
+    if ((machine as ExtendedMachine).raftHooks?.runner !== undefined)
       throwIfInvalid(["this suite is for a class: test a definition with simulate or scenario"]);
     this.#machine = machine;
   }

@@ -172,15 +172,15 @@ export class Applier<Result> {
       const part = this.#call(commands.slice(from, from + slice.commands));
       if (part instanceof Promise) return part.then((late) => (add(late), finish()));
       add(part);
-      if (this.#settings.extension.stopsEarly === true || slice.isOver) break;
+      if (this.#settings.hooks.applying?.stopsEarly === true || slice.isOver) break;
     }
     return finish();
   }
 
   /** Calls `apply` once, and checks the number of its results. */
   #call(commands: readonly CommandEntry[]): readonly Result[] | Promise<readonly Result[]> {
-    const { stateMachine: machine, extension, raft } = this.#settings;
-    const { stopsEarly = false } = extension;
+    const { stateMachine: machine, hooks, raft } = this.#settings;
+    const { stopsEarly = false } = hooks.applying ?? {};
     const check = (results: readonly Result[]): readonly Result[] => {
       const count = Array.isArray(results) ? results.length : 0;
       if (count === commands.length || (stopsEarly && count > 0 && count < commands.length))
@@ -240,9 +240,9 @@ export class Applier<Result> {
 
   /** Advances a durable state to `index`. The state is behind if it was lost, or if a leader's snapshot has replaced the log. */
   async #repair(id: string, index: LogIndex): Promise<void> {
-    const { stateMachine, extension, storage, raft } = this.#settings;
+    const { stateMachine, hooks, storage, raft } = this.#settings;
     const { incoming } = this.#node.snapshots;
-    const files = extension.files && (await extension.files.find(id));
+    const files = hooks.files && (await hooks.files.find(id));
     if (files !== undefined || (await storage.readChunk(id, 0)) !== undefined) {
       if (files === undefined && !incoming.hasRoomToRestore)
         await stateMachine.durable?.discard?.();

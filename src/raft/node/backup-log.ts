@@ -12,7 +12,7 @@ import type { Entry, LogIndex } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES, type Storage } from "../interfaces/storage.ts";
-import type { ExtendedMachine } from "../interfaces/extension.ts";
+import type { ExtendedMachine } from "../interfaces/hooks/hooks.ts";
 
 type Batches = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;
 type Content = Pick<CapturedState, "chunks" | "logBytes">;
@@ -106,7 +106,7 @@ export async function restoreBackup(
       for (let at = 0; at < commands.length; at += COMMANDS_PER_APPLY)
         await stateMachine.apply(commands.slice(at, at + COMMANDS_PER_APPLY));
     }
-    (stateMachine as ExtendedMachine).extension?.onBackupApplied?.();
+    (stateMachine as ExtendedMachine).raftHooks?.applying?.onBackupApplied?.();
   } finally {
     await Promise.all([source.close(), second?.close()]);
   }

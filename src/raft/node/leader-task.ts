@@ -7,7 +7,7 @@ import type { AnyDriver } from "./driver.ts";
 import { applyError } from "./failures.ts";
 import type { Settings } from "./options.ts";
 import { clusterTimeNow } from "../../core/cluster-time.ts";
-import type { ExtendedCluster } from "../interfaces/extension.ts";
+import type { ExtendedCluster } from "../interfaces/hooks/announcer.ts";
 
 export class LeaderTaskCaller {
   readonly #settings: Settings;
@@ -69,11 +69,10 @@ export class LeaderTaskCaller {
   #call(cluster: ExtendedCluster): Uint8Array | undefined {
     try {
       let command: unknown = this.#settings.whileLeading(cluster);
-      if (command === undefined)
-        command = this.#settings.extension.supervised?.whileLeading(cluster);
+      if (command === undefined) command = this.#settings.hooks.supervised?.whileLeading(cluster);
       if (command === undefined) return undefined;
       if (command instanceof Uint8Array)
-        return this.#settings.extension.encodeCommand?.(command, true) ?? command;
+        return this.#settings.hooks.admission?.encodeCommand?.(command, true) ?? command;
       throw new TypeError(`it must return a Uint8Array or undefined, not ${format(command)}`);
     } catch (cause) {
       if (this.#driver.damage.explains(cause)) return undefined;
@@ -83,9 +82,9 @@ export class LeaderTaskCaller {
 
   /** Only logs a rejected command. Otherwise a new version that removes the command would stop one leader after another. */
   #prepared(command: Uint8Array): Uint8Array | undefined {
-    const { extension, logger } = this.#settings;
+    const { hooks, logger } = this.#settings;
     try {
-      return extension.prepareCommand?.(command) ?? command;
+      return hooks.admission?.prepareCommand?.(command) ?? command;
     } catch (error) {
       logger.error(`the command of whileLeading was rejected: ${messageOf(error)}`);
       return undefined;

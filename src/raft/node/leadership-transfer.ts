@@ -14,7 +14,7 @@ import type { AnyDriver } from "./driver.ts";
 import type { Settings } from "./options.ts";
 import { NO_QUERY } from "./reads.ts";
 import { Scope, withUnknownOutcome } from "../util/scope.ts";
-import type { Supervised } from "../interfaces/extension.ts";
+import type { Supervised } from "../interfaces/hooks/supervised.ts";
 
 /** Election timeouts for which a member that stops waits for its hand-over, and for its snapshot to begin. */
 const STOP_TIMEOUTS = { handOver: 4, snapshot: 60 };
@@ -153,7 +153,7 @@ export class LeadershipTransfer {
       const mayRead = (): boolean =>
         this.#driver.availability.error === undefined &&
         state.leader !== undefined &&
-        this.#settings.extension.announcer?.isReady !== false &&
+        this.#settings.hooks.announcer?.isReady !== false &&
         has(membersOf(configurationOf(state)), state.options.id) &&
         this.#driver.turns > turn;
       await this.#waiters.until(signal, () => mayRead() || undefined);

@@ -23,7 +23,7 @@ type Data = Pick<Settings, "storage" | "stateMachine">;
 export async function openData({
   storage,
   stateMachine,
-  extension,
+  hooks,
   clusterName,
   name,
   newStorageId,
@@ -43,7 +43,7 @@ export async function openData({
     const hasOthers = members.some(({ id }) => id !== idOf(name, opened.storageId));
     if (members.length > 0 ? !hasOthers : addresses.size === 1)
       refuseForeignState({ stateMachine });
-    await extension.files?.dropOthers(opened.state.snapshot.id);
+    await hooks.files?.dropOthers(opened.state.snapshot.id);
     const metadata = await metadataIn(durable);
     return { ...opened, state: withCommit(opened.state, stateIndex), stateIndex, metadata };
   } catch (error) {

@@ -32,7 +32,7 @@ import { clockMethods, systemClock, type Clock } from "../interfaces/clock.ts";
 import { neverFailing, silentLogger, throttled, refuseJsonBug } from "../util/logging.ts";
 import type { Logger } from "../interfaces/logger.ts";
 import { UNNAMED, type LeaderTask, type StateMachine } from "../interfaces/state-machine.ts";
-import type { ExtendedMachine } from "../interfaces/extension.ts";
+import type { ExtendedMachine, NodeHooks } from "../interfaces/hooks/hooks.ts";
 import { BOUNDS, type Bounds } from "../util/bounds.ts";
 import type { PartSettings } from "../cluster/part.ts";
 
@@ -155,6 +155,7 @@ export interface Settings<
   Answer = unknown,
 > extends PartSettings {
   readonly stateMachine: ExtendedMachine<Result, Query, Answer>;
+  readonly hooks: NodeHooks;
   readonly clusterName: string;
   readonly newStorageId: string;
   readonly whileLeading: LeaderTask;
@@ -325,7 +326,7 @@ export function settingsOf<Result, Query, Answer>(
     zone: options.zone ?? "",
     ephemeralDisk: options.ephemeralDisk ?? false,
     clusterName,
-    extension: (options.stateMachine as ExtendedMachine).extension ?? {},
+    hooks: (options.stateMachine as ExtendedMachine).raftHooks ?? {},
     newStorageId: randomId(random),
     stateMachine: options.stateMachine,
     stateMachineName: options.stateMachine.name ?? UNNAMED,

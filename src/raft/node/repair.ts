@@ -327,7 +327,7 @@ export class Damage {
   /** Records the damage that reads have found. Also checks the files at intervals, because damage can hide a record from all reads. */
   onTurn(): void {
     this.#lookForDamage();
-    const { files } = this.#settings.extension;
+    const { files } = this.#settings.hooks;
     if (files === undefined || this.isFound || this.#state.now < this.#scrubAt) return;
     this.#scrubAt = Infinity;
     const pace = async (bytes: number): Promise<void> => {

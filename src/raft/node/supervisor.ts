@@ -8,7 +8,8 @@ import type { Raft } from "../../core/raft.ts";
 import type { Leadership } from "../../core/state.ts";
 import type { Term } from "../../core/types.ts";
 import type { RaftError } from "../errors.ts";
-import type { Run, Runner, Supervised } from "../interfaces/extension.ts";
+import type { Run, Runner } from "../interfaces/hooks/runner.ts";
+import type { Supervised } from "../interfaces/hooks/supervised.ts";
 import type { DefinitionStatus } from "../interfaces/members.ts";
 import type { Members } from "../cluster/peer-addresses.ts";
 import type { Snapshots } from "./snapshots/snapshots.ts";
@@ -58,11 +59,11 @@ export class Supervisor<Result> {
   #decideAt = 0;
 
   constructor(settings: Settings, machine: Supervised, node: SupervisedNode<Result>) {
-    const { load, clock, logger, storage, extension } = settings;
+    const { load, clock, logger, storage, hooks } = settings;
     const { state } = node.raft;
     this.#settings = settings;
     this.#machine = machine;
-    this.#runner = extension.runner as Runner;
+    this.#runner = hooks.runner as Runner;
     this.#node = node;
     machine.start({
       id: settings.raft.id,
@@ -131,7 +132,7 @@ export class Supervisor<Result> {
   #begin(now: number, leadership: Leadership): OpenRun | undefined {
     const { raft, members, parts, proposals } = this.#node;
     const { currentTerm: term, lastApplied, log, options } = raft.state;
-    const { extension, bounds, limits } = this.#settings;
+    const { hooks, bounds, limits } = this.#settings;
     this.isWaiting = this.#decided.term === term && this.#decided.index > lastApplied;
     if (this.isWaiting) return undefined;
     let payload: Uint8Array | undefined;
@@ -141,7 +142,7 @@ export class Supervisor<Result> {
       const cluster = { term, time, formatVersion: members.formatVersionOfAll(raft.state) };
       const led = parts.announcements.membersOf(leadership);
       const decision = led && this.#machine.decide(cluster, led);
-      payload = decision && (extension.encodeCommand?.(decision, true) ?? decision);
+      payload = decision && (hooks.admission?.encodeCommand?.(decision, true) ?? decision);
     }
     const isDecision = payload !== undefined;
     if (!isDecision && proposals.hasQueued) {

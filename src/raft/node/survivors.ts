@@ -18,7 +18,7 @@ import { storedChunks } from "./snapshots/stored.ts";
 import { entriesAfter, withEntries } from "./backup-log.ts";
 import { logBytesOf } from "../cluster/first-snapshot.ts";
 import { bytesOf } from "./snapshots/taker.ts";
-import type { ExtendedMachine } from "../interfaces/extension.ts";
+import type { ExtendedMachine } from "../interfaces/hooks/hooks.ts";
 
 /** The end of a log, by which survivors are compared. */
 export interface LogEnd {
@@ -115,7 +115,7 @@ export async function backupOfStorage(
   if (flushed !== undefined && flushed.index >= Math.max(1, state.index))
     state = { index: flushed.index, logBytes: 0, chunks: inChunks(bytesOf(flushed.machine)) };
   const files =
-    state.index < lastIncluded.index && (await flushed?.machine.extension?.files?.find(id));
+    state.index < lastIncluded.index && (await flushed?.machine.raftHooks?.files?.find(id));
   if (files && flushed !== undefined) {
     await flushed.machine.restore(files);
     state = { index: lastIncluded.index, logBytes: 0, chunks: inChunks(bytesOf(flushed.machine)) };

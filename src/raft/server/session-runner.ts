@@ -9,7 +9,7 @@
 import { decodeSessionCommand, encodeSessionCommand, withPayload } from "../codec/sessions.ts";
 import type { NumberedCommand } from "../codec/sessions.ts";
 import type { LogIndex, Term } from "../../core/types.ts";
-import type { Run, Runner, RunPlace } from "../interfaces/extension.ts";
+import type { Run, Runner, RunPlace } from "../interfaces/hooks/runner.ts";
 
 /** The commands of one session that this leader has logged, and not applied yet. */
 interface InFlight {

@@ -22,7 +22,8 @@ import { ClientServer, type ClientHost, type ClientServerOptions } from "./serve
 import { sessionLimitsOf, sessionRules, withSessions, type SessionOptions } from "./sessions.ts";
 import { Timeline } from "./timeline.ts";
 import type { CommandRights } from "./authorization.ts";
-import type { ExtendedMachine, Extension } from "../interfaces/extension.ts";
+import type { ExtendedMachine, Hooks } from "../interfaces/hooks/hooks.ts";
+import type { Serving } from "../interfaces/hooks/serving.ts";
 
 /** Options of every member that serves clients. */
 export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep"> {
@@ -96,16 +97,16 @@ export function withClients<Result, Query, Answer, Command extends Uint8Array = 
       `tables.durable is not the state machine's durable: ${rule}. Leave out tables, and flush stores them`,
     ]);
   }
-  return withExtension(stateMachine, options);
+  return withHooks(stateMachine, options, (stateMachine as ExtendedMachine<Result>).raftHooks);
 }
 
 /**
- * The extension of a state machine that takes part in serving its clients. Its results and answers must be immutable plain data of at most
+ * The hook of a state machine that brings its own parts of the server. Its results and answers must be immutable plain data of at most
  * 8 MiB. So a result is encoded only by the member that sends it, not by every member.
  *
  * @internal
  */
-export interface ServerExtension<Result, Query> extends Extension<Result> {
+export interface ServerParts<Query> {
   readonly bounds?: Bounds;
   /** Returns additional options for a node's client server. Called once per node, when its first client connects. */
   readonly serverOf?: (host: ClientHost<Query>) => OwnServer<Query>;
@@ -121,18 +122,17 @@ export type OwnServer<Query> = Pick<
   "parseQuery" | "overheadOf" | "rewriters" | "rights" | "errorIn" | "remark"
 >;
 
-/** Like `withClients`, for options that were already checked. `extension` becomes that of the state machine. @internal */
-export function withExtension<Result, Query, Answer, Command extends Uint8Array>(
+/** Like `withClients`, for options that were already checked. @internal */
+export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   stateMachine: StateMachine<Result, Query, Answer, Command>,
   options: WithClientsOptions<Query>,
-  extension?: ServerExtension<Result, Query>,
+  hooks: Hooks<Result> = {},
+  parts?: ServerParts<Query>,
 ): StateMachineWithClients<Result, Query, Answer, Command> {
-  const { serverOf, canWait, bounds = BOUNDS } = extension ?? {};
+  const { serverOf, canWait, bounds = BOUNDS } = parts ?? {};
   const { clock = systemClock, parseQuery = (value): unknown => value, ...sessions } = options;
-  const encode = extension === undefined ? encodeResult : encodeImmutable;
-  if (extension !== undefined) Object.assign(stateMachine, { extension });
-  const { checkingAnswer, exactQueries, isPrepared, remark } =
-    (stateMachine as ExtendedMachine).extension ?? {};
+  const encode = parts === undefined ? encodeResult : encodeImmutable;
+  const { checkingAnswer, exactQueries, isPrepared, remark } = hooks.serving ?? {};
   const exact = exactQueries?.(stateMachine);
   const timeline = new Timeline();
   const limits = (): SessionLimits => sessionLimitsOf(sessions, bounds);
@@ -155,7 +155,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
     answerToPlain: encode,
     rights: onlyMembersSend(isPrepared),
     complete: (bytes: Uint8Array) => withLimits(bytes, limits),
-    writesIn: (bytes: Uint8Array): number => machine.extension?.writesIn?.(bytes) ?? 1,
+    writesIn: (bytes: Uint8Array): number => machine.raftHooks?.admission?.writesIn?.(bytes) ?? 1,
     canWait:
       canWait &&
       ((bytes: Uint8Array) => {
@@ -164,7 +164,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
       }),
   };
   const keep = (result: Result): Result => encode(result) as Result;
-  const machine = withSessions(stateMachine, { ...sessions, keep }, timeline, bounds);
+  const machine = withSessions(stateMachine, { ...sessions, keep }, timeline, bounds, hooks);
   type Server = ClientServer<Query, SessionResult<unknown>, unknown>;
   const servers = new WeakMap<object, Server>();
   const serverFor = (host: ClientHost<Query>): Server => {
@@ -181,7 +181,7 @@ export function withExtension<Result, Query, Answer, Command extends Uint8Array>
 }
 
 /** Keeps clients from getting around the schema of a command. */
-function onlyMembersSend(isPrepared: Extension["isPrepared"]): CommandRights | undefined {
+function onlyMembersSend(isPrepared: Serving["isPrepared"]): CommandRights | undefined {
   const privilege = { role: "member", action: "send a command that is already parsed" } as const;
   return (
     isPrepared && {

@@ -1,7 +1,7 @@
 /** The command that records the time of a backup in the log, so that every member knows it, also after a restart. */
 
 import { rejection } from "../../raft/errors.ts";
-import type { Run } from "../../raft/interfaces/extension.ts";
+import type { Run } from "../../raft/interfaces/hooks/runner.ts";
 import { MARK, NOT_JSON } from "./commands.ts";
 import { bufferOf, entriesOf } from "./entries.ts";
 

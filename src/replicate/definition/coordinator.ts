@@ -6,8 +6,8 @@
 import { nameOf } from "../../core/bootstrap.ts";
 import type { LogIndex, NodeId, Term } from "../../core/types.ts";
 import type { LedCluster } from "../../raft/interfaces/state-machine.ts";
-import type { Announcer, LedMember, LedMembers } from "../../raft/interfaces/extension.ts";
-import type { MachineHost, Supervised } from "../../raft/interfaces/extension.ts";
+import type { Announcer, LedMember, LedMembers } from "../../raft/interfaces/hooks/announcer.ts";
+import type { MachineHost, Supervised } from "../../raft/interfaces/hooks/supervised.ts";
 import type { DefinitionStatus } from "../../raft/interfaces/members.ts";
 import { format } from "../../raft/util/format.ts";
 import { describeThrown, errorLine, MARK } from "./commands.ts";

@@ -7,7 +7,7 @@ import { getHeapStatistics } from "node:v8";
 import { sortedByKey } from "../../raft/codec/text.ts";
 import { RaftError, rejection } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
-import type { MachineHost } from "../../raft/interfaces/extension.ts";
+import type { MachineHost } from "../../raft/interfaces/hooks/supervised.ts";
 import type { StateRecord } from "../../raft/interfaces/verification.ts";
 import { sizeOf } from "../../raft/util/format.ts";
 import { applyPatch, type Patch } from "../draft/patch.ts";

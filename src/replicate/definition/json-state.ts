@@ -23,7 +23,7 @@ import { RemoteReads } from "./remote-reads.ts";
 import { CommandRunner } from "./runner.ts";
 import { EarlierFormats } from "../../migrations/replicate/earlier-formats.ts";
 import { MixedCluster } from "../../migrations/replicate/mixed-cluster.ts";
-import type { ExtendedMachine } from "../../raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../raft/interfaces/hooks/hooks.ts";
 
 /** The state machine of a definition. It accepts the bytes of `jsonCommand` for its own commands, each with its own result. */
 type JsonState<Commands, Query, Answer> = {
@@ -103,21 +103,25 @@ export function stateMachineOf(definition: AnyDefinition, bounds?: Bounds): Defi
     formats,
     name: definition.name,
     formatVersion: coordinator.wanted,
-    extension: {
+    raftHooks: {
       supervised: cluster,
       announcer: cluster,
       runner: cluster,
-      prepareCommand: (payload) =>
-        hasMark(payload, MARK.backup)
-          ? checkBackupNote(payload, machine.header.version > 0 && !formats.isActive)
-          : machine.prepare(payload),
-      isPrepared: isParsed,
-      writesIn,
-      remark: () => coordinator.remark,
-      // If the user has wrapped `query`, the wrapper must get the original query and not a function. The early check is then skipped.
-      checkingAnswer: (outer, asked, check) =>
-        outer.query === query ? () => check(machine.answerTo(asked)) : asked,
-      exactQueries: (outer) => (outer.query === query ? remote : undefined),
+      admission: {
+        prepareCommand: (payload) =>
+          hasMark(payload, MARK.backup)
+            ? checkBackupNote(payload, machine.header.version > 0 && !formats.isActive)
+            : machine.prepare(payload),
+        writesIn,
+      },
+      serving: {
+        isPrepared: isParsed,
+        remark: () => coordinator.remark,
+        // If the user has wrapped `query`, the wrapper must get the original query and not a function. The early check is then skipped.
+        checkingAnswer: (outer, asked, check) =>
+          outer.query === query ? () => check(machine.answerTo(asked)) : asked,
+        exactQueries: (outer) => (outer.query === query ? remote : undefined),
+      },
     },
     version: () => machine.version,
     // Only its run shows whether a command makes the state smaller. The client sends the commands of a refused batch one by one.

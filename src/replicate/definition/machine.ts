@@ -115,7 +115,7 @@ export class Machine {
     return MARK.parsed + line;
   }
 
-  /** Implements `Extension.prepareCommand`. Throws like `parse`. */
+  /** Implements `Admission.prepareCommand`. Throws like `parse`. */
   prepare(payload: Uint8Array): Uint8Array {
     if (isParsed(payload)) return checkParsed(payload);
     const text = bufferOf(payload).toString();
@@ -340,7 +340,7 @@ function checkParsed(payload: Uint8Array): Uint8Array {
   return payload;
 }
 
-/** Implements `Extension.writesIn`. */
+/** Implements `Admission.writesIn`. */
 export function writesIn(payload: Uint8Array): number {
   return hasMark(payload, MARK.batch) ? countOf(payload) || 1 : 1;
 }

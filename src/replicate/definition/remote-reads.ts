@@ -9,7 +9,7 @@ import type { Machine } from "./machine.ts";
 import { toSmallText } from "../../raft/codec/sizes.ts";
 import { fromText, toText } from "../../raft/codec/values.ts";
 import { Watch, Watches, type Select } from "./watches.ts";
-import type { MachineHost } from "../../raft/interfaces/extension.ts";
+import type { MachineHost } from "../../raft/interfaces/hooks/supervised.ts";
 
 export class RemoteReads {
   readonly #machine: Machine;
@@ -22,7 +22,7 @@ export class RemoteReads {
     this.#ask = ask;
   }
 
-  /** Implements `Extension.exactQueries`. */
+  /** Implements `Serving.exactQueries`. */
   queryFor(text: string, seen: string | undefined, parse: (query: unknown) => unknown): unknown {
     let given: unknown;
     try {

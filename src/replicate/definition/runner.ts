@@ -10,7 +10,7 @@
 
 import type { LogIndex, Term } from "../../core/types.ts";
 import { isError, isRaftError } from "../../raft/errors.ts";
-import type { Run, Runner, RunPlace } from "../../raft/interfaces/extension.ts";
+import type { Run, Runner, RunPlace } from "../../raft/interfaces/hooks/runner.ts";
 import { recordNotifications, type Subject } from "../../raft/interfaces/waiting.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
 import { putField } from "../../raft/util/objects.ts";

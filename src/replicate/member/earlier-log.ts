@@ -42,7 +42,7 @@ async function replay(log: LogInspection, path: string, definition: AnyDefinitio
   const defined = stateMachineOf(definition);
   const [{ formats }, { stateMachine }] = [defined, withClients(defined)];
   const lines = watermarkIn(join(path, "log"))?.lines;
-  defined.extension?.supervised?.start({
+  defined.raftHooks?.supervised?.start({
     id: "",
     clock: systemClock,
     logger: silentLogger,

@@ -4,7 +4,7 @@ import { MARK } from "../definition/commands.ts";
 import type { DefinedMachine } from "../definition/json-state.ts";
 import { isRaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
-import type { Runner } from "../../raft/interfaces/extension.ts";
+import type { Runner } from "../../raft/interfaces/hooks/runner.ts";
 import type { CapturedState } from "../../raft/interfaces/state-machine.ts";
 import { BOUNDS } from "../../raft/util/bounds.ts";
 import { silentLogger } from "../../raft/util/logging.ts";
@@ -18,7 +18,7 @@ export async function checkUpgrade(
   const defined = machineFor(definition);
   const { machine, formats } = defined;
   const [problems, hints]: [string[], string[]] = [[], []];
-  defined.extension?.supervised?.start({
+  defined.raftHooks?.supervised?.start({
     id: "",
     clock: systemClock,
     logger: { ...silentLogger, error: (text) => void problems.push(text) },
@@ -54,7 +54,7 @@ export async function checkUpgrade(
 async function upgrade(defined: DefinedMachine, { index: last, term, time }: CapturedState) {
   const index = Math.max(last, defined.machine.header.changedAt) + 1;
   const place = { index, term, time, maxBytes: BOUNDS.partBytes };
-  const { runner } = defined.extension as { runner: Runner };
+  const { runner } = defined.raftHooks as { runner: Runner };
   const run = runner.begin(Buffer.from(MARK.upgrade), place);
   const entries = run.step() ?? [];
   run.end(undefined);

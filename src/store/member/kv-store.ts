@@ -5,11 +5,12 @@ import { rejection, type RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { LeaderTask } from "../../raft/interfaces/state-machine.ts";
 import type { Tables } from "../../raft/interfaces/tables.ts";
-import { serverRules, withExtension } from "../../raft/server/with-clients.ts";
+import type { Hooks } from "../../raft/interfaces/hooks/hooks.ts";
+import { serverRules, withHooks } from "../../raft/server/with-clients.ts";
 import type {
   StateMachineWithClients,
   OwnServer,
-  ServerExtension,
+  ServerParts,
   ServerOptions,
 } from "../../raft/server/with-clients.ts";
 import { memoryTables } from "../../tables/memory.ts";
@@ -135,22 +136,27 @@ export function storeOfBuild(
   const countsOf = (id: string): CallCounts => (counts ??= new CallCounts(id, byName.values()));
   const isHeld = (): boolean => own.waitingFor !== undefined;
   machine.mirror = new MirrorSource({ ...code, tables, commandTimeoutMs, isHeld, countsOf });
-  const extension: ServerExtension<StoreResult, StoreQuery> = {
-    encodeCommand: onlyOfLeaderTask,
-    writesIn: callsIn,
+  const hooks: Hooks<StoreResult> = {
+    admission: { encodeCommand: onlyOfLeaderTask, writesIn: callsIn },
     stamper: (term, origin) => machine.stamper(term, origin),
+    applying: {
+      onBackupApplied: () => machine.onBackupApplied(),
+      onDispute: (index) => machine.reloads.onDispute(index),
+    },
+    inSessions: {
+      applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
+      isProvisional: (result) => result === AGAIN,
+      resultAt,
+    },
     files: tables.files,
-    onBackupApplied: () => machine.onBackupApplied(),
-    onDispute: (index) => machine.reloads.onDispute(index),
-    applyEach: (next, maxBytes) => machine.applyEach(next, maxBytes),
-    isProvisional: (result) => result === AGAIN,
-    resultAt,
     announcer: own,
+  };
+  const parts: ServerParts<StoreQuery> = {
     bounds,
     canWait,
     serverOf: (host) => serverOf({ host, ...code }, machine, indexes, countsOf(host.status().id)),
   };
-  const { stateMachine, onClient } = withExtension(machine, { ...server, tables }, extension);
+  const { stateMachine, onClient } = withHooks(machine, { ...server, tables }, hooks, parts);
   return spreadGroup<StoreParts>("kvStore", {
     stateMachine,
     onClient,

@@ -3,7 +3,7 @@
 import type { StoreCommand } from "../protocol/commands.ts";
 import type { StoreState } from "../state/store.ts";
 import type { OverdueReads } from "../keys/member/overdue-reads.ts";
-import type { ExtendedCluster } from "../../raft/interfaces/extension.ts";
+import type { ExtendedCluster } from "../../raft/interfaces/hooks/announcer.ts";
 
 /** Maximum time between two commands in milliseconds while something can expire. */
 const MAX_IDLE_MS = 60_000;

@@ -2,7 +2,8 @@
 
 import { isDeepStrictEqual } from "node:util";
 import { RaftError } from "../../raft/errors.ts";
-import type { Announcer, ExtendedMachine } from "../../raft/interfaces/extension.ts";
+import type { Announcer } from "../../raft/interfaces/hooks/announcer.ts";
+import type { ExtendedMachine } from "../../raft/interfaces/hooks/hooks.ts";
 import type { StateTable, Tables, ValueCodec } from "../../raft/interfaces/tables.ts";
 import { Deadlines } from "../state/deadlines.ts";
 import type { Index } from "../modules/state/indexes.ts";
@@ -187,7 +188,7 @@ export class TestMembers {
       storeClock,
       agenda,
       time,
-      own: (store.stateMachine as ExtendedMachine).extension?.announcer,
+      own: (store.stateMachine as ExtendedMachine).raftHooks?.announcer,
     });
   }
 

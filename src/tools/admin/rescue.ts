@@ -18,7 +18,7 @@ import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
 import { LogStorage } from "../../raft/storage/log/storage.ts";
 import { removeAtExit, rm } from "../../raft/util/folders.ts";
 import { randomId, systemRandom } from "../../raft/util/random.ts";
-import type { ExtendedMachine } from "../../raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../raft/interfaces/hooks/hooks.ts";
 import type { RescuedCopy } from "./mend-state.ts";
 import { readLog } from "./log.ts";
 
@@ -152,7 +152,7 @@ export async function rescueRunning(clients: ReadonlyMap<string, MemberClient>):
 /** Opens a copy of the durable state, if the backup needs one. `refused` describes the records that damage has destroyed. */
 async function openState(best: RescuedCopy, all: readonly RescuedCopy[]) {
   let machine: ExtendedMachine | undefined = best.create();
-  const files = machine?.extension?.files;
+  const files = machine?.raftHooks?.files;
   const { compacted, snapshot } = best.state;
   const hasAll = compacted.index === 0 || (files && (await best.storage.readChunk(snapshot.id, 0)));
   const minIndex = hasAll || (await files?.find(snapshot.id)) ? 0 : compacted.index;

@@ -167,7 +167,7 @@ test("a member checks its files after its start and then hourly, at 1 MB per sec
   const files = { checkAll, async drop() {}, async dropOthers() {}, async find() {} };
   const { cluster } = await Ledgers.start({
     size: 1,
-    change: (machine) => Object.assign(machine, { extension: { files } }),
+    change: (machine) => Object.assign(machine, { raftHooks: { files } }),
   });
   ({ clock } = cluster);
 

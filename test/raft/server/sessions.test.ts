@@ -11,7 +11,7 @@ import { StoreMachine } from "../../../src/store/member/state-machine.ts";
 import { kvStore } from "../../../src/store/member/kv-store.ts";
 import { command, range, samplesOf, withoutLifetimes } from "../../store/support/histories.ts";
 import { quickConformance } from "../../support/conformance.ts";
-import type { Extension } from "../../../src/raft/interfaces/extension.ts";
+import type { InSessions } from "../../../src/raft/interfaces/hooks/in-sessions.ts";
 
 const [commandsOf, rangesOf] = [await samplesOf(command, 80), await samplesOf(range, 10)];
 
@@ -48,12 +48,12 @@ class Log {
   time = 0;
   index = 0;
   readonly #options: SessionOptions<number>;
-  readonly #extension: Extension<number>;
+  readonly #inSessions: InSessions<number>;
 
-  constructor(options: SessionOptions<number> = {}, extension: Extension<number> = {}) {
+  constructor(options: SessionOptions<number> = {}, inSessions: InSessions<number> = {}) {
     this.#options = options;
-    this.#extension = extension;
-    this.machine = withSessions(Object.assign(this.counter, { extension }), options);
+    this.#inSessions = inSessions;
+    this.machine = withSessions(this.counter, options, undefined, undefined, { inSessions });
   }
 
   entry(payload: Uint8Array): AppliedCommand {
@@ -79,8 +79,10 @@ class Log {
   /** Replaces the state machine by a new one that is restored from its snapshot. */
   async restart(): Promise<void> {
     const snapshot = this.machine.snapshot();
-    const counter = Object.assign(new Counter(), { extension: this.#extension });
-    this.machine = withSessions(counter, this.#options);
+    const counter = new Counter();
+    this.machine = withSessions(counter, this.#options, undefined, undefined, {
+      inSessions: this.#inSessions,
+    });
     await this.machine.restore(snapshot);
   }
 }
@@ -181,10 +183,10 @@ describe("StoreMachine with sessions", () => {
 });
 
 describe("provisional results", () => {
-  const extension = { isProvisional: (count: number) => count % 3 === 1 };
+  const inSessions = { isProvisional: (count: number) => count % 3 === 1 };
 
   test("a command with a provisional result is executed again, also after a restart", async () => {
-    const log = new Log({}, extension);
+    const log = new Log({}, inSessions);
     const id = await log.open();
     await log.apply(numbered(id, 1));
 
@@ -198,7 +200,7 @@ describe("provisional results", () => {
     const commands = fc.array(fc.tuple(fc.integer({ min: 1, max: 5 }), fc.boolean()));
     await fc.assert(
       fc.property(commands, async (all) => {
-        const [single, batched] = [new Log({}, extension), new Log({}, extension)];
+        const [single, batched] = [new Log({}, inSessions), new Log({}, inSessions)];
         const [id] = await Promise.all([single.open(), batched.open()]);
         const payloads = all.map(([sequence, isLowest]) =>
           numbered(id, sequence, isLowest ? sequence : 1),

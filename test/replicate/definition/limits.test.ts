@@ -5,9 +5,9 @@ import { z as z4 } from "zod";
 import { z as z3 } from "zod/v3";
 import { jsonCommand, RaftClient, withClients } from "../../../src/raft/client/index.ts";
 import { Notifier, type RaftNode } from "../../../src/raft/index.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 import { jsonState } from "../../../src/replicate/definition/json-state.ts";
-import { withExtension } from "../../../src/raft/server/with-clients.ts";
+import { withHooks } from "../../../src/raft/server/with-clients.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { Cluster } from "../../support/cluster.ts";
 import { membersOf } from "../member/members.ts";
@@ -110,10 +110,9 @@ test("waiting queries count for their objects, and not only for their bytes", as
     query: (_, query: unknown) => query && changes.wait(""),
   });
   const bounds = { ...BOUNDS, queryBytes: 8000 };
-  const options = withExtension(machine, { clock }, {
-    ...(machine as ExtendedMachine).extension,
+  const options = withHooks(machine, { clock }, (machine as ExtendedMachine).raftHooks as never, {
     bounds,
-  } as never);
+  });
   await cluster.boot("n1", undefined, options);
   const client = RaftClient.connect({ ...cluster.clientOptions("c1"), stateMachine: "counter" });
   await clock.settle(client.read(0));

@@ -3,14 +3,15 @@
 import { resultFrom } from "../../../src/replicate/definition/commands.ts";
 import type { AnyDefinition } from "../../../src/replicate/definition/definition.ts";
 import { stateMachineOf } from "../../../src/replicate/definition/json-state.ts";
-import type { Runner, Supervised } from "../../../src/raft/interfaces/extension.ts";
+import type { Runner } from "../../../src/raft/interfaces/hooks/runner.ts";
+import type { Supervised } from "../../../src/raft/interfaces/hooks/supervised.ts";
 import type { AppliedCommand } from "../../../src/raft/interfaces/state-machine.ts";
 import { Lines } from "../../store/embed/members.ts";
 import { ManualTimers } from "../../support/manual-clock.ts";
 
 export function loneMachine(definition: object, maxBytes = 2 ** 20) {
   const [defined, logger] = [stateMachineOf(definition as AnyDefinition), new Lines()];
-  const { supervised, runner } = defined.extension as { supervised: Supervised; runner: Runner };
+  const { supervised, runner } = defined.raftHooks as { supervised: Supervised; runner: Runner };
   const log: AppliedCommand[] = [];
   supervised.start({
     id: "n1/a",

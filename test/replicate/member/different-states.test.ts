@@ -2,7 +2,8 @@
 
 import { randomUUID } from "node:crypto";
 import { describe, expect, test } from "vitest";
-import type { Runner, Supervised } from "../../../src/raft/interfaces/extension.ts";
+import type { Runner } from "../../../src/raft/interfaces/hooks/runner.ts";
+import type { Supervised } from "../../../src/raft/interfaces/hooks/supervised.ts";
 import { BOUNDS } from "../../../src/raft/util/bounds.ts";
 import { membersOf, membersWith } from "./members.ts";
 
@@ -73,10 +74,10 @@ async function oldMembers(all: ReturnType<typeof programs>, cut?: number) {
   const members = await membersWith<Rows>(
     {
       node: { bounds: { ...BOUNDS, partBytes: 64 } },
-      prepare({ formats, extension }, n) {
+      prepare({ formats, raftHooks }, n) {
         void formats.apply([{ index: 0, term: 0, time: 0, payload }]);
-        const supervised = extension?.supervised as Supervised;
-        if (n === cut && !isUpgraded) loseLastPart(extension?.runner as Runner, supervised);
+        const supervised = raftHooks?.supervised as Supervised;
+        if (n === cut && !isUpgraded) loseLastPart(raftHooks?.runner as Runner, supervised);
         const decide = supervised.decide.bind(supervised);
         supervised.decide = (cluster, led) => {
           const old = led.all.map((each) => ({ ...each, announcement: "{}" }));

@@ -21,7 +21,7 @@ import type { TableChange } from "../../../src/tables/records.ts";
 import { numberCodec } from "../../tables/support.ts";
 import { LONG_TIMEOUT_MS, Program, quorate, temporaryFolder } from "../../tools/cli/support.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 /** The log soon loses its beginning. */
 const SHORT_LOG = { snapshot: { everyEntries: 10, keepEntries: 1 } };
@@ -169,7 +169,7 @@ test("a member whose command fails because a damaged filter hides a record waits
       snapshot: () => tables.snapshot(),
       restore: (chunks) => tables.restore(chunks),
       durable: tables.durable,
-      extension: { files: tables.files },
+      raftHooks: { files: tables.files },
     };
     return RaftNode.start({
       id: "n1",

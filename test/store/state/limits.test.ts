@@ -22,7 +22,7 @@ import { TestDisk } from "../../tables/support.ts";
 import { command as keyCommand, operation as keyOperation } from "../support/histories.ts";
 import { QueueStore } from "../support/queue-store.ts";
 import { World } from "../support/world.ts";
-import type { ExtendedMachine } from "../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 const MIB = 2 ** 20;
 const LARGE = "v".repeat(MIB);

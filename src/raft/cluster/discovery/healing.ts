@@ -15,7 +15,7 @@ import {
 import { majority } from "../../../core/quorum.ts";
 import { configurationOf, type Leadership } from "../../../core/state.ts";
 import type { LogIndex, Member, NodeId } from "../../../core/types.ts";
-import type { VoteAdvice } from "../../interfaces/extension.ts";
+import type { VoteAdvice } from "../../interfaces/hooks/announcer.ts";
 import type { LeavingAdvice, Presence } from "../../interfaces/transport.ts";
 import type { Space } from "../disk-space.ts";
 import { describeChange } from "../peer-addresses.ts";

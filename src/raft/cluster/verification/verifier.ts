@@ -247,7 +247,7 @@ export class Verifier implements Part {
     const when = isPast ? `the last check, ${minutes} min ago, found that ` : "";
     if (verification !== this.last) logger[level](when + describeVerification(verification));
     if (hasDiffered(verification) || hasDiffered(this.last))
-      this.#settings.extension.onDispute?.(verification.index);
+      this.#settings.hooks.applying?.onDispute?.(verification.index);
     this.last = verification;
     this.#isOwn = isOwn;
     const before = this.quarantine;

@@ -218,10 +218,10 @@ export class SnapshotReceiver {
 
   /** Returns `undefined` if this member cannot use the files. */
   #receiveFiles({ snapshot, fileBytes = 0 }: SnapshotChunk): IncomingFiles | undefined {
-    const { extension, storage } = this.#settings;
+    const { hooks, storage } = this.#settings;
     const { freeBytes = Infinity, reserveBytes = 0 } = storage.diskUsage ?? {};
     if (fileBytes > freeBytes - reserveBytes / 2) return undefined;
-    return extension.files?.receive(snapshot.id, snapshot.lastIncluded.index);
+    return hooks.files?.receive(snapshot.id, snapshot.lastIncluded.index);
   }
 
   #progressOf({ from, snapshot: { lastIncluded }, fileBytes }: SnapshotChunk): Progress {

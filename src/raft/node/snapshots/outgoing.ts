@@ -116,7 +116,7 @@ export class Outgoing {
     const { state, damage } = this.#node;
     const retryAt = this.#failedAt + DAMAGED_PAUSE * state.options.electionTimeoutMs;
     if (damage.isFound && state.now < retryAt) return;
-    if (this.#settings.extension.supervised?.isUnconfirmed === true) return;
+    if (this.#settings.hooks.supervised?.isUnconfirmed === true) return;
     for (const transfer of this.#transfers.values())
       if (transfer.sender === undefined && !transfer.isPostponed)
         this.#capture(transfer, this.#describe());
@@ -124,13 +124,13 @@ export class Outgoing {
 
   onChunkResponse(message: SnapshotChunkResponse): void {
     const { from, refusedFile } = message;
-    const { extension, logger } = this.#settings;
+    const { hooks, logger } = this.#settings;
     const sender = this.#transfers.get(from)?.sender;
     sender?.onResponse(message);
-    if (sender?.needsRecords !== true || !refusedFile || extension.files === undefined) return;
+    if (sender?.needsRecords !== true || !refusedFile || hooks.files === undefined) return;
     const file = `the file ${format(refusedFile)}`;
     this.#suspectFiles += 1;
-    const checked = extension.files.checkOwn(refusedFile).then((isDamaged) => {
+    const checked = hooks.files.checkOwn(refusedFile).then((isDamaged) => {
       this.#suspectFiles -= 1;
       if (isDamaged) this.#node.damage.onFound(file);
       else logger.warn(`sends records to ${nameOf(from)}, which cannot use ${file}`);
@@ -192,7 +192,7 @@ export class Outgoing {
   #capture(transfer: Transfer, snapshot: SnapshotMeta | undefined): void {
     if (snapshot === undefined) return this.#end(transfer);
     const { peer, term, request } = transfer;
-    const { files: own } = this.#settings.extension;
+    const { files: own } = this.#settings.hooks;
     const mayUseFiles = request !== undefined && !this.#needRecords.delete(peer);
     // A damaged member sends records, which have their own checksums. In files, a compaction may have hidden the damage.
     const files = mayUseFiles && !this.#node.damage.isFound && own?.isLarge ? own : undefined;

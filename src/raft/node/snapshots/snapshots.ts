@@ -108,7 +108,7 @@ export class Snapshots implements Part {
   onTurn(): void {
     const { isMachineIdle, parts, state } = this.#node;
     if (!isMachineIdle || this.applied.index < state.snapshot.lastIncluded.index) return;
-    if (parts.space.isMeasured || this.taker.isForced || this.#settings.extension.supervised)
+    if (parts.space.isMeasured || this.taker.isForced || this.#settings.hooks.supervised)
       this.#takeIfDue();
   }
 

@@ -93,9 +93,9 @@ export class StoredSnapshots {
 
   /** Deletes the chunks or files of a snapshot, also of an incomplete one. */
   drop(id: string): void {
-    const { extension, storage } = this.#settings;
+    const { hooks, storage } = this.#settings;
     this.#node.track(storage.dropSnapshot(id));
-    if (extension.files !== undefined) this.#node.track(extension.files.drop(id));
+    if (hooks.files !== undefined) this.#node.track(hooks.files.drop(id));
   }
 }
 

@@ -187,7 +187,7 @@ export class SnapshotTaker {
    */
   #cut(): LogIndex {
     const { space } = this.#node.parts;
-    const { supervised } = this.#settings.extension;
+    const { supervised } = this.#settings.hooks;
     // A new member may lack the versions before the last switch, so it must get a snapshot instead of their entries.
     const usual = Math.max(this.#marks.cut(), supervised?.snapshotThrough ?? 0);
     if (!space.isMeasured) return usual;
@@ -234,14 +234,14 @@ export class SnapshotTaker {
     // Returns early without new entries, because each turn calls this, even one that only answers reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    return this.#settings.extension.supervised?.isUnconfirmed !== true;
+    return this.#settings.hooks.supervised?.isUnconfirmed !== true;
   }
 
   /** Whether a snapshot is due whatever the size of the log: it is forced, the disk is short, or the state machine asks for it. */
   #isUrgent(): boolean {
     const { index } = this.#taken;
     if (this.isForced || this.#savesSpace(this.#marks.end.index - index)) return true;
-    const { snapshotThrough = 0 } = this.#settings.extension.supervised ?? {};
+    const { snapshotThrough = 0 } = this.#settings.hooks.supervised ?? {};
     return snapshotThrough > index && this.#ageMs >= REST * this.#tookMs;
   }
 

@@ -7,7 +7,7 @@
  */
 
 import type { Clock, Timer } from "../../../raft/interfaces/clock.ts";
-import type { AgreedTime } from "../../../raft/interfaces/extension.ts";
+import type { AgreedTime } from "../../../raft/interfaces/hooks/wall-time.ts";
 import { Wait } from "../../../raft/interfaces/waiting.ts";
 import { isPromise } from "../../../raft/util/promises.ts";
 import { isKey } from "../../protocol/values.ts";

@@ -16,7 +16,7 @@ import { hasRowsOf, type Release } from "../protocol.ts";
 import { indexIn } from "../../modules/state/indexes.ts";
 import type { StoreMachine } from "../../member/state-machine.ts";
 import type { Rollout } from "./rollout.ts";
-import type { ExtendedCluster } from "../../../raft/interfaces/extension.ts";
+import type { ExtendedCluster } from "../../../raft/interfaces/hooks/announcer.ts";
 
 /** Time in milliseconds for which an unreachable instance's constraints stay enforced. It may only be paused, and then writes when it resumes. */
 const PAUSE_MS = 10_000;

@@ -20,7 +20,7 @@ import { startOf, type Pass, type Releases } from "../state.ts";
 import type { Runner } from "../../modules/member/context.ts";
 import type { StoreQuery } from "../../member/state-machine.ts";
 import { movedBy } from "./kept-indexes.ts";
-import type { ExtendedCluster } from "../../../raft/interfaces/extension.ts";
+import type { ExtendedCluster } from "../../../raft/interfaces/hooks/announcer.ts";
 
 type Step = StoreCommand<"migrate-rows">;
 

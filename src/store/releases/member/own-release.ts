@@ -5,7 +5,7 @@ import { anyText, arrayOf, fields, natural, type Accepted } from "../../../raft/
 import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
-import type { Announcer, AnnouncingMember } from "../../../raft/interfaces/extension.ts";
+import type { Announcer, AnnouncingMember } from "../../../raft/interfaces/hooks/announcer.ts";
 import { optional, throwIfInvalid, trueOrFalse } from "../../../raft/util/check-options.ts";
 import type { Rule } from "../../../raft/util/check-options.ts";
 import { attempt } from "../../modules/protocol/error-fields.ts";

@@ -4,7 +4,7 @@
  */
 
 import { rejection, type RaftError } from "../../../raft/errors.ts";
-import type { ExtendedCluster, LedMember } from "../../../raft/interfaces/extension.ts";
+import type { ExtendedCluster, LedMember } from "../../../raft/interfaces/hooks/announcer.ts";
 import { Notifier, type Wait } from "../../../raft/interfaces/waiting.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { attempt } from "../../modules/protocol/error-fields.ts";

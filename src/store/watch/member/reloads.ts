@@ -19,7 +19,7 @@ export class Reloads {
   #disputedAt = -1;
   #reloadedAt = 0;
 
-  /** See `Extension.onDispute`. */
+  /** See `Applying.onDispute`. */
   onDispute(index: LogIndex): void {
     this.#disputedAt = Math.max(this.#disputedAt, index);
   }

@@ -650,7 +650,7 @@ async function withDamagedMember() {
     leader: damaged,
     wire,
   } = await withLatecomer({
-    machine: () => Object.assign(new Journal(), { extension: { files } }),
+    machine: () => Object.assign(new Journal(), { raftHooks: { files } }),
   });
   const intact = damaged.id === "n1" ? "n2" : "n1";
   wire.fate = ({ type, from }) => {

@@ -11,7 +11,7 @@ import type { ApplicationMember } from "../../../cluster/application.ts";
 import type { Ghost } from "../../../safety/ghost.ts";
 import type { MachineChecks } from "../../checks/machine-checks.ts";
 import type { Scene } from "../../clients/process.ts";
-import type { ExtendedMachine } from "../../../../../src/raft/interfaces/extension.ts";
+import type { ExtendedMachine } from "../../../../../src/raft/interfaces/hooks/hooks.ts";
 
 /** Time in milliseconds in which a leader that has nothing else to do must take back a claim. */
 const NOTICED_MS = 1000;
