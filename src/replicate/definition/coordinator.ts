@@ -21,6 +21,8 @@ export interface Notice {
   readonly from?: NodeId;
   /** The next version, the members that it waits for, and whether one of them needs an operator. */
   readonly next?: readonly [version: number, waitsFor: string, isStuck: boolean] | undefined;
+  /** The names of the members that `next` waits for because they do not respond. Earlier builds only pass this field back. */
+  readonly silent?: readonly string[] | undefined;
   /** The longest `graceMs` in the reports. */
   readonly graceMs?: number | undefined;
 }
@@ -152,8 +154,9 @@ export class Coordinator implements Supervised, Announcer {
     const [, before, wasStuck] = this.notice.next ?? [];
     this.notice = parsed(text);
     const [version, waitsFor, isStuck] = this.notice.next ?? [];
+    const { silent } = this.notice;
     // The first notice after a restart can be older than this member's first response.
-    const isStale = `, ${waitsFor}`.includes(`, ${nameOf(this.#host.id)} (no response`);
+    const isStale = Array.isArray(silent) && silent.includes(nameOf(this.#host.id));
     if (isStuck === true && (waitsFor !== before || wasStuck !== true) && !isStale)
       this.#host.logger.warn(`version ${version} waits for ${waitsFor}`);
   }
@@ -178,9 +181,12 @@ export class Coordinator implements Supervised, Announcer {
   tell(all: readonly Reporter[], { time }: LedCluster, more?: object): Notice {
     this.#machine.failures.now = time;
     const graces = all.map(({ graceMs = 0, isUnreachable }) => (isUnreachable ? 0 : graceMs));
+    const next = nextVersionOf(all, this.#machine.header.version + 1, this.#host.id);
+    const silent = next === undefined ? [] : all.filter(isSilent).map(({ name }) => name);
     const notice: Notice = {
       from: this.#host.id,
-      next: nextVersionOf(all, this.#machine.header.version + 1, this.#host.id),
+      next,
+      silent: silent.length > 0 ? silent : undefined,
       graceMs: Math.max(...graces) || undefined,
       ...more,
     };
@@ -238,9 +244,9 @@ function nextVersionOf(all: readonly Reporter[], version: number, leader: NodeId
   const willing = all.filter(({ formatVersion = 0 }) => formatVersion >= version);
   const model = willing.find(({ id }) => id === leader) ?? willing[0];
   if (model === undefined) return undefined;
-  const reasons = all.flatMap(({ name, silentMs, formatVersion, failedUpgrade, next }) => {
-    if (formatVersion === undefined || silentMs > UNREACHABLE_AFTER_MS)
-      return `${name} (no response: start it, or remove it if it is lost)`;
+  const reasons = all.flatMap((member) => {
+    const { name, formatVersion = 0, failedUpgrade, next } = member;
+    if (isSilent(member)) return `${name} (no response: start it, or remove it if it is lost)`;
     if (formatVersion < version) return `${name} (older code, or maxVersion)`;
     if (failedUpgrade !== undefined) return `${name} (upgrade has thrown ${failedUpgrade})`;
     const isComparable = next?.version === version && model.next?.version === version;
@@ -253,6 +259,10 @@ function nextVersionOf(all: readonly Reporter[], version: number, leader: NodeId
     (each) => each.silentMs > UNREACHABLE_AFTER_MS || each.failedUpgrade !== undefined,
   );
   return reasons.length === 0 ? undefined : [version, reasons.join(", "), isStuck];
+}
+
+function isSilent({ formatVersion, silentMs }: LedMember): boolean {
+  return formatVersion === undefined || silentMs > UNREACHABLE_AFTER_MS;
 }
 
 /** Names a field or a command that only one of two versions has. */
