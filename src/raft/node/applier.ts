@@ -4,6 +4,7 @@
  * differ from the other members' state.
  */
 
+import { assert } from "../../core/assert.ts";
 import type { ApplyTask } from "../../core/ready.ts";
 import type { CommandEntry, Entry, LogIndex, SnapshotMeta } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
@@ -133,6 +134,7 @@ export class Applier<Result> {
 
   /** Replaces the state with a state from another member. The received state must not be older than the current state. */
   async replace(received: ReceivedState, reached: LogIndex = this.#index): Promise<void> {
+    assert(received.index >= this.#index, "a received state is not older than the one it replaces");
     await this.#restore(received);
     this.#isReceived ||= received.index > reached;
     await this.save();
@@ -150,6 +152,7 @@ export class Applier<Result> {
 
   #apply(all: readonly Entry[]): ApplyResult<Result> | Promise<ApplyResult<Result>> {
     if ((all[0]?.index ?? Infinity) <= this.#index) return this.#skip(all);
+    assert((all[0]?.index ?? 0) <= this.#index + 1, "the applied entries have no gap");
     // Stops at this index if the members are about to compare their states there.
     const awaited = this.#node.parts.verifier.awaitedIndex ?? 0;
     const entries = awaited > this.#index ? all.filter(({ index }) => index <= awaited) : all;

@@ -3,6 +3,7 @@
  * works on one run at a time, and the other commands wait in their order until there is room.
  */
 
+import { assert } from "../../core/assert.ts";
 import { clusterTimeNow } from "../../core/cluster-time.ts";
 import type { Raft } from "../../core/raft.ts";
 import type { Leadership } from "../../core/state.ts";
@@ -179,9 +180,10 @@ export class Supervisor<Result> {
 
   #append({ run, term, commandBytes }: OpenRun, entries: Uint8Array[], now: number): void {
     const { raft, proposals } = this.#node;
+    const index = raft.state.log.lastIndex + 1;
     raft.step(now, { type: "propose", commands: entries.splice(-1) });
+    assert(raft.state.log.lastIndex === index, "the core appends each entry of a run");
     if (entries.length > 0) return;
-    const index = raft.state.log.lastIndex;
     this.#open = undefined;
     run.end(index);
     if (commandBytes === undefined) this.#decided = { term, index };

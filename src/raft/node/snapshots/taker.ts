@@ -4,6 +4,7 @@
  * the log. A durable state machine is only asked to flush its state, and the snapshot has no chunks.
  */
 
+import { assert } from "../../../core/assert.ts";
 import type { Input } from "../../../core/ready.ts";
 import type { Entry, LogIndex } from "../../../core/types.ts";
 import { isRaftError } from "../../errors.ts";
@@ -179,7 +180,9 @@ export class SnapshotTaker {
     const isPossible =
       last.index >= Math.max(1, stateIndex) && this.#taking === undefined && this.#isPossible();
     const isDue = isPossible && (this.#isUrgent() || this.#isPeriodic());
-    return isDue ? this.#take(last, compactTo(this.#cut())) : undefined;
+    if (!isDue) return undefined;
+    assert(last.index === stateIndex, "a snapshot has the index of the state that it saves");
+    return this.#take(last, compactTo(this.#cut()));
   }
 
   /**
