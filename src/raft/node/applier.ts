@@ -4,6 +4,7 @@
  * differ from the other members' state.
  */
 
+import { assert } from "../../core/assert.ts";
 import type { ApplyTask } from "../../core/ready.ts";
 import type { CommandEntry, Entry, LogIndex, SnapshotMeta } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
@@ -133,6 +134,7 @@ export class Applier<Result> {
 
   /** Replaces the state with a state from another member. The received state must not be older than the current state. */
   async replace(received: ReceivedState, reached: LogIndex = this.#index): Promise<void> {
+    assert(received.index >= this.#index, "a received state is not older than the one it replaces");
     await this.#restore(received);
     this.#isReceived ||= received.index > reached;
     await this.save();
@@ -150,6 +152,7 @@ export class Applier<Result> {
 
   #apply(all: readonly Entry[]): ApplyResult<Result> | Promise<ApplyResult<Result>> {
     if ((all[0]?.index ?? Infinity) <= this.#index) return this.#skip(all);
+    assert((all[0]?.index ?? 0) <= this.#index + 1, "the applied entries have no gap");
     // Stops at this index if the members are about to compare their states there.
     const awaited = this.#node.parts.verifier.awaitedIndex ?? 0;
     const entries = awaited > this.#index ? all.filter(({ index }) => index <= awaited) : all;
@@ -172,15 +175,15 @@ export class Applier<Result> {
       const part = this.#call(commands.slice(from, from + slice.commands));
       if (part instanceof Promise) return part.then((late) => (add(late), finish()));
       add(part);
-      if (this.#settings.extension.stopsEarly === true || slice.isOver) break;
+      if (this.#settings.hooks.applying?.stopsEarly === true || slice.isOver) break;
     }
     return finish();
   }
 
   /** Calls `apply` once, and checks the number of its results. */
   #call(commands: readonly CommandEntry[]): readonly Result[] | Promise<readonly Result[]> {
-    const { stateMachine: machine, extension, raft } = this.#settings;
-    const { stopsEarly = false } = extension;
+    const { stateMachine: machine, hooks, raft } = this.#settings;
+    const { stopsEarly = false } = hooks.applying ?? {};
     const check = (results: readonly Result[]): readonly Result[] => {
       const count = Array.isArray(results) ? results.length : 0;
       if (count === commands.length || (stopsEarly && count > 0 && count < commands.length))
@@ -240,9 +243,9 @@ export class Applier<Result> {
 
   /** Advances a durable state to `index`. The state is behind if it was lost, or if a leader's snapshot has replaced the log. */
   async #repair(id: string, index: LogIndex): Promise<void> {
-    const { stateMachine, extension, storage, raft } = this.#settings;
+    const { stateMachine, hooks, storage, raft } = this.#settings;
     const { incoming } = this.#node.snapshots;
-    const files = extension.files && (await extension.files.find(id));
+    const files = hooks.files && (await hooks.files.find(id));
     if (files !== undefined || (await storage.readChunk(id, 0)) !== undefined) {
       if (files === undefined && !incoming.hasRoomToRestore)
         await stateMachine.durable?.discard?.();

@@ -4,6 +4,7 @@
  * the log. A durable state machine is only asked to flush its state, and the snapshot has no chunks.
  */
 
+import { assert } from "../../../core/assert.ts";
 import type { Input } from "../../../core/ready.ts";
 import type { Entry, LogIndex } from "../../../core/types.ts";
 import { isRaftError } from "../../errors.ts";
@@ -179,7 +180,9 @@ export class SnapshotTaker {
     const isPossible =
       last.index >= Math.max(1, stateIndex) && this.#taking === undefined && this.#isPossible();
     const isDue = isPossible && (this.#isUrgent() || this.#isPeriodic());
-    return isDue ? this.#take(last, compactTo(this.#cut())) : undefined;
+    if (!isDue) return undefined;
+    assert(last.index === stateIndex, "a snapshot has the index of the state that it saves");
+    return this.#take(last, compactTo(this.#cut()));
   }
 
   /**
@@ -187,7 +190,7 @@ export class SnapshotTaker {
    */
   #cut(): LogIndex {
     const { space } = this.#node.parts;
-    const { supervised } = this.#settings.extension;
+    const { supervised } = this.#settings.hooks;
     // A new member may lack the versions before the last switch, so it must get a snapshot instead of their entries.
     const usual = Math.max(this.#marks.cut(), supervised?.snapshotThrough ?? 0);
     if (!space.isMeasured) return usual;
@@ -234,14 +237,14 @@ export class SnapshotTaker {
     // Returns early without new entries, because each turn calls this, even one that only answers reads.
     if (this.#marks.end.index === this.#taken.index && !this.isForced) return false;
     if (this.#lackedRoom && this.#ageMs < URGENT_SNAPSHOT_MS) return false;
-    return this.#settings.extension.supervised?.isUnconfirmed !== true;
+    return this.#settings.hooks.supervised?.isUnconfirmed !== true;
   }
 
   /** Whether a snapshot is due whatever the size of the log: it is forced, the disk is short, or the state machine asks for it. */
   #isUrgent(): boolean {
     const { index } = this.#taken;
     if (this.isForced || this.#savesSpace(this.#marks.end.index - index)) return true;
-    const { snapshotThrough = 0 } = this.#settings.extension.supervised ?? {};
+    const { snapshotThrough = 0 } = this.#settings.hooks.supervised ?? {};
     return snapshotThrough > index && this.#ageMs >= REST * this.#tookMs;
   }
 
