@@ -40,7 +40,7 @@ describe("a jsonState", () => {
     // The suite refuses a definition, because users would pass it commands.
     create(): StateMachine<number, void, Totals> {
       const machine = jsonState(TOTALS);
-      return Object.assign(machine, { extension: undefined });
+      return Object.assign(machine, { raftHooks: undefined });
     },
     // The entries that a leader makes of the commands. Each run has two parts.
     commands(seed) {
