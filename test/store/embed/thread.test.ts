@@ -113,6 +113,7 @@ test("embed rejects with the error of the thread's first start, and frees the fo
   expect((await start({ data })).member.isHere).toBe(true);
 });
 
+// The warning follows a full collection, and V8 chooses its time. Steps of under 1 MiB leave room for one between half and full.
 const HOARDER = {
   "hoard.js": `
     import { defineModule } from "quorate";
@@ -122,7 +123,7 @@ const HOARDER = {
       tables: {},
       queries: {
         grow() {
-          for (let n = 0; n < 100; n += 1) kept.push(Array(10_000).fill(n));
+          for (let n = 0; n < 10; n += 1) kept.push(Array(10_000).fill(n));
         },
       },
     });`,
