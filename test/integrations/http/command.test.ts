@@ -236,6 +236,17 @@ test("a server that gets the secret is only an application, and shares its lease
   expect(await client.listLeases()).toHaveLength(2);
 });
 
+test("a server takes a secret that needs quotes", async () => {
+  const [secret, file] = [`"#${createSecret()}"`, join(await temporaryFolder(), "secret")];
+  const { address, client } = await startStore(secret);
+  await writeFile(file, `${secret}\n`);
+
+  const { front } = await startServer(address, "--secret-file", file);
+  await front.grant();
+
+  expect(await client.listLeases()).toHaveLength(1);
+});
+
 test("SIGHUP makes the server load its secret, its token and its certificate again, unless they are invalid", async () => {
   const [old, next, folder] = [createSecret(), createSecret(), await temporaryFolder()];
   const { address, transport } = await startStore(old);

@@ -19,7 +19,7 @@ import { archives } from "../../../formats/definitions.ts";
 import { ROOT } from "../../../formats/recording.ts";
 import { copyOf } from "../../../formats/replicate-recording.ts";
 import { Tally } from "../../../sim/user-code/machines.ts";
-import { freePorts, LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../support.ts";
+import { freePorts, LONG_TIMEOUT_MS, Program, quorate, temporaryFolder } from "../support.ts";
 
 const QUIET = { logger: silentLogger, timeoutMs: LONG_TIMEOUT_MS };
 const LIBRARY = pathToFileURL("dist/bundles/src/raft/index.js").href;
@@ -266,6 +266,16 @@ test("release check tries a definition on the state of a backup", async () => {
   for (const invalid of ["export const a = 1;", "export const", next("5")])
     expect(await check(invalid)).toMatch(/^2 RAFT_INVALID_OPTION/);
   expect((await quorate("release", "check", "--backup", file)).code).toBe(2);
+});
+
+test("release check ends although the file of the definition has started a timer", async () => {
+  const { ask, file } = await started();
+  await ask("backup", file);
+  const code = await fileWith(`${V1} setInterval(() => {}, 1000);`);
+
+  const { ended } = new Program("release", "check", "--definition", code, "--backup", file);
+
+  expect(await ended).toMatchObject({ code: 0, stdout: expect.stringContaining("The code fits") });
 });
 
 test("a removed member ends with one line and the code 4, also if it has a watch", async () => {
