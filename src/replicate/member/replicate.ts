@@ -1,7 +1,7 @@
 /** `replicate`: a member for a state of your own, in one call. */
 
 import type { CallOptions, ReadOptions } from "../../raft/client/options.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { rejection, type RaftError } from "../../raft/errors.ts";
 import type { ReadArguments } from "../../raft/interfaces/results.ts";
 import type {
   CallArguments,
@@ -139,7 +139,16 @@ export function replicate<
 >(
   options: CheckedDefinition<State, Commands, Previous, Schemas, Query, Answer> & ReplicateOptions,
 ): Promise<Replicated<Definition<State, Commands, Previous>>>;
-export async function replicate(options: ReplicateOptions): Promise<Replica<never, unknown>> {
+export async function replicate(
+  options: ReplicateOptions,
+  second?: unknown,
+): Promise<Replica<never, unknown>> {
+  // Without its `data` and `peers`, the member would start as an empty cluster of one. `map` passes a number, which does no harm.
+  if (typeof second === "object")
+    throw rejection(
+      "RAFT_INVALID_OPTION",
+      "replicate takes one object: write replicate({ ...definition, ...options })",
+    );
   // A program with a bare `RaftNode` loads neither the client nor the sessions.
   return (await import("./replica.ts")).startReplica(options);
 }

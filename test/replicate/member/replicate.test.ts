@@ -44,6 +44,26 @@ async function statusOf({ handler }: Awaited<ReturnType<typeof start>>, path: st
   return (await handler.fetch(new Request(`http://localhost${path}`))).status;
 }
 
+test("options in a second argument are refused, and work in the first as the error advises", async () => {
+  const definition = {
+    ...QUIET,
+    name: "test",
+    initial: { total: 7 },
+    commands: { add() {} },
+    data: await temporaryFolder(),
+  };
+  const options = { data: await temporaryFolder() };
+
+  const mistaken = Reflect.apply(replicate, undefined, [definition, options]) as Promise<unknown>;
+
+  await expect(mistaken).rejects.toMatchObject({
+    code: "RAFT_INVALID_OPTION",
+    message: expect.stringContaining("replicate({ ...definition, ...options })"),
+  });
+  await using member = await replicate({ ...definition, ...options });
+  expect(await member.read()).toEqual({ total: 7 });
+});
+
 test("a cluster of one keeps its data after an exception in a command and a change of initial @slow", async () => {
   const data = await temporaryFolder();
   const first = await start({ data });

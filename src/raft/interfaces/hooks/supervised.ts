@@ -44,7 +44,10 @@ export interface MachineHost {
   /** Returns the log index of the snapshot with which a restart would begin. */
   savedIndex(): LogIndex;
   leader(): NodeId | undefined;
-  /** Asks for a comparison of the states from this index on. Returns whether one has found that this member is in the majority, or that there is none. */
+  /**
+   * Asks the members to compare their states at this index or a later one. Returns true once such a comparison has finished, and either
+   * this member's state equals that of a majority, or no majority agrees on any state.
+   */
   compare(index: LogIndex): boolean;
 }
 
