@@ -35,6 +35,8 @@ const NO_OTHERS: Compared = {
 };
 
 let running: RunningCluster | undefined;
+/** Returns what has been measured so far. */
+let soFar: (() => Results) | undefined;
 let interruption: Promise<never> | undefined;
 // A further signal does not stop the deletion, because npm repeats the Ctrl-C of the terminal.
 for (const signal of ["SIGINT", "SIGTERM", "SIGHUP"] as const)
@@ -75,12 +77,17 @@ try {
   // After an error, the clock of the progress line would keep the process alive.
   progress.end();
 }
-console.log(options.json ? JSON.stringify(results) : asText(results, options.isSummary));
-// Written last, so that a full disk does not lose the printed results.
-const problem = writeOutput(options.report, asPage(results, options.isSummary));
-console.error(`\n${problem ?? `The plots and all figures are in ${resolve(options.report)}`}`);
-if (problem !== undefined) process.exitCode = 2;
+if (!publish(results, options)) process.exitCode = 2;
 else if (results.errors.length > 0 || running?.leftovers !== undefined) process.exitCode = 1;
+
+/** Prints the results, and writes the page. Returns whether the page was written. */
+function publish(all: Results, { json, isSummary, report }: Options): boolean {
+  console.log(json ? JSON.stringify(all) : asText(all, isSummary));
+  // Written last, so that a full disk does not lose the printed results.
+  const problem = writeOutput(report, asPage(all, isSummary));
+  console.error(`\n${problem ?? `The plots and all figures are in ${resolve(report)}`}`);
+  return problem === undefined;
+}
 
 /** Ends the program if the cluster does not answer. */
 async function connectTo(endpoints: Endpoints): Promise<RunningCluster> {
@@ -100,8 +107,13 @@ async function connectTo(endpoints: Endpoints): Promise<RunningCluster> {
 }
 
 async function interrupt(): Promise<never> {
+  // Taken first, because Ctrl-C also ends the members, and later rounds would have failures.
+  const measured = soFar?.();
+  const stopped = `The run was stopped in ${progress.section}, so figures or rounds are missing.`;
   await leave();
   progress.end();
+  if (measured !== undefined && measured.figures.length > 0 && typeof options !== "string")
+    publish({ ...measured, errors: [...measured.errors, stopped] }, options);
   return process.exit(130);
 }
 
@@ -118,6 +130,20 @@ async function measure({ plan, rttMs }: Options, { compared, ...found }: Found):
   const run = new Run(plan, watch, progress);
   const clusters = new Clusters(compared, { rttMs, running });
   const errors: string[] = [];
+  const memory = `${Math.round(totalmem() / 2 ** 30)} GiB`;
+  soFar = () => ({
+    host: `${availableParallelism()} cores of ${cpus()[0]?.model.trim()}, ${memory}, ${type()} ${release()}`,
+    rttMs,
+    running: running?.description,
+    versions: { Node: process.versions.node, ...found.versions, ...clusters.versions },
+    command: invocation("bench", args.map(shellWord).join(" ")),
+    tookMs: performance.now(),
+    wasWarm: plan.warmUpFactor >= DEFAULT.warmUpFactor,
+    quietness: watch.result,
+    absent: [...found.absent, ...clusters.hints],
+    errors: [...errors],
+    ...run.measurements,
+  });
   for (const [at, section] of plan.sections.entries()) {
     await interruption;
     run.section = section;
@@ -133,20 +159,7 @@ async function measure({ plan, rttMs }: Options, { compared, ...found }: Found):
     }
   }
   await clusters.stop();
-  const memory = `${Math.round(totalmem() / 2 ** 30)} GiB`;
-  return {
-    host: `${availableParallelism()} cores of ${cpus()[0]?.model.trim()}, ${memory}, ${type()} ${release()}`,
-    rttMs,
-    running: running?.description,
-    versions: { Node: process.versions.node, ...found.versions, ...clusters.versions },
-    command: invocation("bench", args.map(shellWord).join(" ")),
-    tookMs: performance.now(),
-    wasWarm: plan.warmUpFactor >= DEFAULT.warmUpFactor,
-    quietness: watch.result,
-    absent: [...found.absent, ...clusters.hints],
-    errors,
-    ...run.measurements,
-  };
+  return soFar();
 }
 
 async function findBuild(build: Build): Promise<Found> {

@@ -129,6 +129,11 @@ export class Run {
     // A busy service would need minutes for the operations of a warm-up.
     for (const system of systems)
       await this.#warmUpFor(system, { ...workload.job, turnMs: undefined });
+    await this.measureWarm(systems, workload);
+  }
+
+  /** Like `measureLoad`, for systems that are warm. */
+  async measureWarm(systems: readonly System[], workload: Workload): Promise<void> {
     this.progress.step(`${workload.what}, ${loadText(workload.load)}`);
     await this.inTurns(systems, this.plan.rounds, async (system) => {
       this.recordLoad(system, workload, await this.measure(system, workload.job));

@@ -1,6 +1,6 @@
 /**
- * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is `counter`, `level`, `bank`, `rows` or the file of `--state-machine`, and
- * OPTIONS is a `MemberOptions` as JSON.
+ * A process that calls `replicate`: `replicated-member.js SUBJECT OPTIONS`. SUBJECT is a name in `SUBJECTS`, `rows` or the file of
+ * `--state-machine`, and OPTIONS is a `MemberOptions` as JSON.
  */
 
 import { mkdir } from "node:fs/promises";
@@ -17,6 +17,7 @@ import type { Job, LoadResult, OwnStateJob, ProbeJob } from "../load/job.ts";
 import { runLoad, serveJobs, tellParent } from "../load/serve-jobs.ts";
 import { settle, type Target } from "../load/target.ts";
 import { importFrom } from "./build.ts";
+import { Counter, Texts } from "./byte-machines.ts";
 import type { MemberOptions } from "./embedded-cluster.ts";
 import { serveLargeState } from "./large-state.ts";
 import { runOwnJob } from "./own-state.ts";
@@ -31,15 +32,20 @@ interface Calls extends Pick<
   readonly propose: (command: unknown, input?: unknown) => Promise<unknown>;
 }
 
-/** The exports of the file of `--state-machine`. */
+/** A state machine and its load. */
 interface Subject {
   /** A definition, or a function that returns a `StateMachine`. */
   readonly stateMachine: object | (() => object);
-  readonly workload: (client: Pick<Calls, "propose">) => unknown;
+  readonly workload: (client: Pick<Calls, "propose">, key: string, text: string) => unknown;
   /** Fills the state. It runs once, on the leader. */
-  readonly setUp?: Subject["workload"];
+  readonly setUp?: (client: Pick<Calls, "propose">) => unknown;
   readonly storage?: (place: Place) => Storage | Promise<Storage>;
   readonly transport?: (place: Place) => Transport | Promise<Transport>;
+}
+
+/** The exports of the file of `--state-machine`. */
+interface OwnSubject extends Subject {
+  readonly workload: (client: Pick<Calls, "propose">) => unknown;
 }
 
 interface Transfer {
@@ -69,6 +75,18 @@ const level: Subject = {
   storage: async () => raft.levelStorage(new (await import("level")).Level(folder)),
 };
 
+const texts: Subject = {
+  stateMachine: {
+    name: "texts",
+    initial: { texts: new Map<string, string>() },
+    commands: {
+      store: (state: { texts: Map<string, string> }, input: { key: string; text: string }) =>
+        state.texts.set(input.key, input.text).size,
+    },
+  },
+  workload: ({ propose }, key, text) => propose("store", { key, text }),
+};
+
 const accounts = new Map(
   Array.from({ length: ACCOUNTS }, (_, n) => [accountOf(n), { balance: 1_000_000 }]),
 );
@@ -95,6 +113,19 @@ const bank: Subject = {
   },
 };
 
+const ONE = Uint8Array.of(1);
+const SUBJECTS: Readonly<Record<string, Subject>> = {
+  counter,
+  level,
+  texts,
+  bank,
+  "counter class": { stateMachine: () => new Counter(), workload: ({ propose }) => propose(ONE) },
+  "texts class": {
+    stateMachine: () => new Texts(),
+    workload: ({ propose }, key, text) => propose(Texts.command(key, text)),
+  },
+};
+
 // The parent reads its messages from the standard output.
 console.log = console.info = console.error;
 try {
@@ -102,15 +133,15 @@ try {
     await serveLargeState((given) => replicate({ ...given, id, peers, data: folder }));
   else
     await serve(
-      { counter, level, bank }[subjectName] ??
-        withRefusals((await import(pathToFileURL(subjectName).href)) as Subject),
+      SUBJECTS[subjectName] ??
+        withRefusals((await import(pathToFileURL(subjectName).href)) as OwnSubject),
     );
 } catch (error) {
   tellParent({ type: "error", message: `${subjectName}: ${messageOf(error)}` });
 }
 
 /** Checks the exports of a user's file. A refusal of its workload is an answer, and no failure. */
-function withRefusals(subject: Subject): Subject {
+function withRefusals(subject: OwnSubject): Subject {
   const { stateMachine, workload, setUp } = subject;
   if (!stateMachine || typeof workload !== "function")
     throw new Error("it must export stateMachine and the function workload");
@@ -148,8 +179,8 @@ async function serve({
   const random = new Rng(1, id);
   let thenReads = false;
   const clientOf = (client: number) => ({ propose, read, version, random, sleep, client });
-  const put: Target["put"] = (token, _key, _value, outcome) => {
-    const call = orReject(() => Promise.resolve(workload(clientOf(token))));
+  const put: Target["put"] = (token, key, text, outcome) => {
+    const call = orReject(() => Promise.resolve(workload(clientOf(token), key, text)));
     settle(thenReads ? call.then(() => read(totalOf, LOCAL)) : call, token, outcome);
   };
   const target: Target = {

@@ -15,6 +15,8 @@ const COLOURS: Readonly<Record<SystemName, string>> = {
   "etcd Mutex": "#0f8a7e",
   "etcd v3lock": "#8a5a2b",
   "with levelStorage": "#8c6d31",
+  "with a class": "#7a8494",
+  "etcd-io/raft": "#d1365e",
   "hashicorp/raft": "#0f8a7e",
   Redis: "#d1365e",
   ioredis: "#d1365e",

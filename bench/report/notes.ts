@@ -14,6 +14,10 @@ const REDIS = "Redis is one server that syncs every write. It has no replica.";
 const SYSTEMS: Readonly<Record<string, string>> = {
   Redis: REDIS,
   BullMQ: REDIS,
+  "etcd-io/raft":
+    "etcd-io/raft has a driver that is written for speed: it puts all waiting commands into one entry, pipelines, and appends to a zeroed file with O_DSYNC. It has no sessions or snapshots, and overwrites its oldest entries.",
+  "with a class":
+    "With a class, replicate runs a stateMachine whose commands are bytes, on every member. The libraries in Go do the same.",
   "hashicorp/raft":
     "hashicorp/raft has its largest batches (1,024 entries), a log cache, and BoltDB, which syncs each batch twice. It has no sessions.",
   DBOS: "DBOS has one PostgreSQL that syncs every commit. It has no replica.",

@@ -10,7 +10,7 @@ import { groupedBy, summaryOf, tableOf, TITLES, type Table } from "./tables.ts";
 /** A summary begins with its short table, and shows the other tables on request. */
 export function asPage(results: Results, isSummary: boolean): string {
   const sectionHtml = (figures: readonly [Figure, ...Figure[]]): string => {
-    const table = tableHtml(tableOf(figures));
+    const table = tableHtml(tableOf(figures, results.versions));
     return `<h2>${escaped(TITLES[figures[0].section])}</h2>
 <div class="charts">${chartsOf(figures, results.distributions).map(chartSvg).join("\n")}</div>
 ${isSummary ? `<details><summary>All figures</summary>${table}</details>` : table}`;
@@ -25,7 +25,7 @@ ${isSummary ? `<details><summary>All figures</summary>${table}</details>` : tabl
 </head>
 <body>
 <h1>quorate: benchmark</h1>
-${isSummary ? tableHtml(summaryOf(results.figures)) : ""}
+${isSummary ? tableHtml(summaryOf(results.figures, results.versions)) : ""}
 <ul>${notesOf(results).map(noteHtml).join("\n")}</ul>
 ${groupedBy(results.figures, ({ section }) => section)
   .map(sectionHtml)

@@ -1,7 +1,7 @@
 /** The figures of a run as tables: a row for each quantity and load, and columns for the systems and their ratios. */
 
 import type { Section } from "../options.ts";
-import type { Figure, Label, Load } from "../results.ts";
+import type { Figure, Label, Load, Results } from "../results.ts";
 import { estimateOf, ratioOf, type Estimate } from "../statistics.ts";
 
 /** The first column has text, and the others have numbers. */
@@ -46,12 +46,15 @@ export const TITLES: Readonly<Record<Section, string>> = {
 };
 
 /** Returns a table of the main figures of all sections. */
-export function summaryOf(figures: readonly Figure[]): Table {
-  return tableOf(figures.filter(({ isDetail }) => isDetail !== true));
+export function summaryOf(figures: readonly Figure[], versions?: Results["versions"]): Table {
+  return tableOf(
+    figures.filter(({ isDetail }) => isDetail !== true),
+    versions,
+  );
 }
 
-/** Returns a table. Rows with the same quantity are next to each other. */
-export function tableOf(figures: readonly Figure[]): Table {
+/** Returns a table. Rows with the same quantity are next to each other. The column of another system names its version. */
+export function tableOf(figures: readonly Figure[], versions: Results["versions"] = {}): Table {
   const others = [...new Set(figures.map(({ system }) => system))].filter(
     (system) => system !== "quorate",
   );
@@ -68,7 +71,8 @@ export function tableOf(figures: readonly Figure[]): Table {
       ]);
       return [labelText(row[0]), withNoise(ours, numberText), ...cells];
     });
-  return { columns: ["", "quorate", ...others.flatMap((name) => [name, "ratio"])], rows };
+  const titles = others.map((name) => `${name} ${versions[name] ?? ""}`.trimEnd());
+  return { columns: ["", "quorate", ...titles.flatMap((title) => [title, "ratio"])], rows };
 }
 
 /** Groups items with the same key, in the order of their first appearance. */

@@ -7,9 +7,10 @@ import { groupedBy, summaryOf, tableOf, TITLES, type Table } from "./tables.ts";
 /** A summary has one table. Otherwise, each section has its own. */
 export function asText(results: Results, isSummary: boolean): string {
   const tables = isSummary
-    ? [tableText(summaryOf(results.figures))]
+    ? [tableText(summaryOf(results.figures, results.versions))]
     : groupedBy(results.figures, ({ section }) => section).map(
-        (figures) => `${TITLES[figures[0].section]}\n\n${tableText(tableOf(figures))}`,
+        (figures) =>
+          `${TITLES[figures[0].section]}\n\n${tableText(tableOf(figures, results.versions))}`,
       );
   const notes = notesOf(results).map(({ text }) => `- ${text}`);
   return [...tables, notes.join("\n")].join("\n\n");

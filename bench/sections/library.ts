@@ -1,23 +1,20 @@
-/** Section `library`: a counter with `replicate` and with hashicorp/raft, and a bank. Most callers are in the leader's process, as hashicorp/raft requires. */
+/**
+ * Section `library`: a counter and large texts with `replicate` and with libraries in Go, and a bank. Most callers are in the leader's
+ * process, as those libraries require.
+ */
 
-import { execFile } from "node:child_process";
-import { join } from "node:path";
-import { promisify } from "node:util";
-import { scratchFolder } from "../../sim/simulator/util/scratch.ts";
 import type { Clusters } from "../clusters.ts";
-import { PACKAGE_FOLDER, programPath } from "../files.ts";
+import { programPath } from "../files.ts";
+import { buildGoPeers, type GoPeer } from "../go-peers.ts";
 import { THIS_BUILD } from "../quorate/build.ts";
 import { EmbeddedSystem } from "../quorate/embedded-cluster.ts";
 import type { Run, Workload } from "../run.ts";
-import { variantOf, type System } from "../system.ts";
+import { variantOf, type System, type SystemName } from "../system.ts";
 import { measureOwnState } from "./own-state.ts";
 
-/** Debian's packages, by the name in the report. */
-const PACKAGES = {
-  "hashicorp/raft": "golang-github-hashicorp-raft-dev",
-  "raft-boltdb": "golang-github-hashicorp-raft-boltdb-dev",
-  Go: "golang-go",
-};
+/** Commands that each store a text under one of 1,000 keys. */
+const TEXTS = { concurrency: 64, connections: 1, valueBytes: 16 * 1024, keys: 1000 };
+const WARM_UP_TEXTS = 20_000;
 
 /** The loads of a service that has other work, or that reads. Only `replicate` has them. */
 const IN_SERVICE: readonly Workload[] = [
@@ -32,23 +29,35 @@ const IN_SERVICE: readonly Workload[] = [
 
 export async function measureLibrary(run: Run, clusters: Clusters): Promise<void> {
   const { stateMachine, isBrief } = run.plan;
-  const clustersOf = (subject: string) => {
-    const command = [process.execPath, programPath("quorate/replicated-member.js"), subject];
-    return clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, { command }));
-  };
   if (stateMachine !== undefined) return measureOwnState(run, clusters, stateMachine);
-  if (isBrief) return measureCalls(run, await clustersOf("counter"), "Raft alone: commands");
-  const hashicorp = await hashicorpOf(clusters);
-  const counters = await clustersOf("counter");
-  const systems = [...hashicorp, ...counters];
-  if (clusters.compared.otherBuild === undefined)
-    for (const each of await clustersOf("level"))
-      systems.push(variantOf(each, "with levelStorage", {}));
+  const ours = (subject: string) => clustersOf(clusters, subject);
+  if (isBrief) return measureCalls(run, await ours("counter"), "Raft alone: commands");
+  // With another build, the columns are the builds, so a class gets its own rows.
+  const hasOtherBuild = clusters.compared.otherBuild !== undefined;
+  const peers = hasOtherBuild ? [] : await buildGoPeers(clusters);
+  const variant = async (subject: string, name: SystemName) =>
+    hasOtherBuild ? [] : (await ours(subject)).map((each) => variantOf(each, name, {}));
+  const others = async (subject: string) => [
+    ...(await peersOf(clusters, peers, subject)),
+    ...(await variant(`${subject} class`, "with a class")),
+  ];
+
+  const counters = await ours("counter");
+  const systems = [...counters, ...(await others("counter"))];
+  systems.push(...(await variant("level", "with levelStorage")));
   await measureCalls(run, systems, "commands");
   for (const workload of IN_SERVICE) await run.measureLoad(counters, workload);
   await clusters.stop();
-  // With the same unit, the latencies of both state machines would count as one figure.
-  await measureCalls(run, await clustersOf("bank"), "transfers", "bank customers");
+  await measureTexts(run, [...(await ours("texts")), ...(await others("texts"))], "callers");
+  await clusters.stop();
+  // With the same unit, the latencies of two state machines would count as one figure.
+  if (hasOtherBuild) {
+    await measureCalls(run, await ours("counter class"), "commands", "callers of a class");
+    await clusters.stop();
+    await measureTexts(run, await ours("texts class"), "callers of a class");
+    await clusters.stop();
+  }
+  await measureCalls(run, await ours("bank"), "transfers", "bank customers");
 }
 
 async function measureCalls(
@@ -67,26 +76,28 @@ function inService(what: string, count: number, unit: string, job: Workload["job
   return { what, load: { count, unit }, job: { ...job, concurrency: count, connections: 1 } };
 }
 
-async function hashicorpOf(clusters: Clusters): Promise<System[]> {
-  if (clusters.compared.otherBuild !== undefined) return [];
-  const execute = promisify(execFile);
-  const program = join(scratchFolder("bench-hashicorp"), "member");
-  try {
-    const env = { ...process.env, GO111MODULE: "off", GOPATH: "/usr/share/gocode" };
-    const cwd = join(PACKAGE_FOLDER, "bench/hashicorp/member");
-    await execute("go", ["build", "-o", program, "."], { env, cwd });
-    for (const [name, debian] of Object.entries(PACKAGES))
-      clusters.versions[name] = (
-        await execute("dpkg-query", ["-Wf", "${source:Upstream-Version}", debian])
-      ).stdout;
-  } catch {
-    const names = Object.values(PACKAGES).join(" ");
-    clusters.hints.add(`To compare with hashicorp/raft, run \`apt install ${names}\`.`);
-    return [];
+/** Has its own warm-up, because the usual one would write gigabytes. */
+async function measureTexts(run: Run, systems: readonly System[], unit: string): Promise<void> {
+  const load = { count: TEXTS.concurrency, unit: `${unit} with 16 KiB` };
+  for (const system of systems) await run.warmUp(system, TEXTS, WARM_UP_TEXTS);
+  await run.measureWarm(systems, { what: "commands", load, job: TEXTS });
+}
+
+function clustersOf(clusters: Clusters, subject: string): Promise<System[]> {
+  const command = [process.execPath, programPath("quorate/replicated-member.js"), subject];
+  return clusters.ofEachBuild((build) => EmbeddedSystem.start(build, 3, { command }));
+}
+
+async function peersOf(
+  clusters: Clusters,
+  peers: readonly GoPeer[],
+  subject: string,
+): Promise<System[]> {
+  const systems: System[] = [];
+  for (const { name, program } of peers) {
+    const starting = EmbeddedSystem.start(THIS_BUILD, 3, { command: [program, subject] });
+    for (const system of await clusters.add(starting))
+      systems.push({ ...variantOf(system, name, {}), isNative: true });
   }
-  const starting = EmbeddedSystem.start(THIS_BUILD, 3, { command: [program] });
-  return (await clusters.add(starting)).map((system) => ({
-    ...variantOf(system, "hashicorp/raft", {}),
-    isNative: true,
-  }));
+  return systems;
 }

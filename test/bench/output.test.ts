@@ -3,6 +3,14 @@ import { DEFAULT, optionsFrom, SECTIONS } from "../../bench/options.ts";
 import { asText } from "../../bench/report/text.ts";
 import { figure, results } from "./support.ts";
 
+test("the column of another system names its version", () => {
+  const figures = [figure({}), figure({ system: "etcd-io/raft" })];
+
+  const text = asText(results({ figures, versions: { "etcd-io/raft": "3.7.0" } }), true);
+
+  expect(text).toMatch(/quorate \| etcd-io\/raft 3\.7\.0 \| ratio/);
+});
+
 describe("the command line", () => {
   test("a run without arguments is a summary of six sections, and writes the page", () => {
     expect(optionsFrom([])).toMatchObject({

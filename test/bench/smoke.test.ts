@@ -7,6 +7,8 @@ import { existsSync } from "node:fs";
 import { mkdir, mkdtemp, readdir, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { text as streamText } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
@@ -177,6 +179,49 @@ test("closing the terminal leaves no temporary folder", async () => {
     if (String(text).includes("warming up")) running.kill("SIGHUP");
   await ended;
   expect(await readdir(folder)).toEqual([]);
+});
+
+test.each(["SIGINT", "SIGTERM"] as const)(
+  "a run that %s stops prints what it has measured, and writes the page",
+  async (signal) => {
+    const folder = await newFolder();
+    const args = "bench --quick --only library --clients 1,2 --seconds 1".split(" ");
+    const running = spawn(process.execPath, [PROGRAM, ...args], {
+      cwd: folder,
+      env: { ...process.env, TMPDIR: folder, PATH: "" },
+    });
+    const [ended, stdout] = [once(running, "exit"), streamText(running.stdout)];
+
+    for await (const line of createInterface(running.stderr))
+      if (line.endsWith("commands, 2 callers")) running.kill(signal);
+
+    expect(await ended).toEqual([130, null]);
+    expect(await stdout).toMatch(/commands\/s, 1 caller *\| *[1-9]/);
+    expect(await stdout).toContain("The run was stopped in library (1 of 1)");
+    expect(await stdout).not.toContain("transfers");
+    expect(await readdir(folder)).toEqual(["bench.html"]);
+  },
+);
+
+test("library measures each load with etcd's Raft library, and names its version @nightly", async ({
+  skip,
+}) => {
+  skip(!existsSync("/usr/share/gocode/src/go.etcd.io/etcd/raft"), "Debian's sources are missing");
+  const args = [PROGRAM, ..."bench --quick --only library --json".split(" ")];
+  const options = { cwd: await newFolder(), env: { ...process.env, BENCH_ETCD_RAFT: "" } };
+
+  const { stdout } = await promisify(execFile)(process.execPath, args, options);
+
+  const { figures, failures, errors, versions } = JSON.parse(stdout) as Results;
+  const loadsOf = (name: string): string[] =>
+    figures
+      .filter(({ system, what }) => system === name && what === "commands/s")
+      .filter(({ clusters }) => clusters.flat().every((rate) => rate > 0))
+      .map(({ load }) => `${load?.count} ${load?.unit}`);
+  expect([failures, errors]).toEqual([[], []]);
+  expect(loadsOf("etcd-io/raft")).toEqual(["1 callers", "64 callers", "64 callers with 16 KiB"]);
+  expect(loadsOf("with a class")).toEqual(loadsOf("etcd-io/raft"));
+  expect(versions["etcd-io/raft"]).toMatch(/^3\.\d+/);
 });
 
 test("--state-machine measures a user's definition with its storage, and names a missing export", async () => {
