@@ -101,7 +101,7 @@ groups:
         for: 0m
         labels: { severity: warning }
         annotations:
-          summary: '{{ $labels.name }} of {{ $labels.module }} has failed. "quorate status" and the log of the leader say why.'
+          summary: '{{ $labels.name }} of {{ $labels.module }} has failed. "quorate status" says why.'
           guide: docs/guides/replicate.md#on-call
       - alert: QuorateNotVerified
         expr: time() - max by (job, namespace) (quorate_verification_timestamp_seconds) > 2 * 86400

@@ -49,6 +49,8 @@ import type { DirectCall, Send } from "./workload.ts";
 const MIN_DURATION_MS = 6000;
 /** The position before the first command. */
 const NOTHING = { count: 0, version: 1 };
+/** The kinds of watches. The first two are local, and the third one follows its client from member to member. */
+const [EACH_COMMAND, ONE_PART, REMOTE] = [0, 1, 2];
 /** The codes with which faults can end any call. */
 const FAULT_CODES = /^RAFT_(TIMEOUT|ABORTED|STOPPED|OVERLOADED|NO_SPACE)$/;
 
@@ -397,6 +399,13 @@ export class DefinitionsApplication implements Application<DirectCall> {
     throw error;
   }
 
+  /** The watches of each process. */
+  get #watches(): number[] {
+    const { features } = this.#program;
+    if (!features.has("watch")) return [];
+    return features.has("remote") ? [EACH_COMMAND, ONE_PART, REMOTE] : [EACH_COMMAND, ONE_PART];
+  }
+
   /** Starts what a service does for as long as its process lives. */
   #onReplica(replica: Replica): void {
     const { calls, machine, slot } = replica;
@@ -406,13 +415,17 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const watch = async (choice: number): Promise<void> => {
       let least = { ...this.#newest };
       const select = this.#selector(replica, choice);
+      const values =
+        choice === REMOTE
+          ? remoteAnswers(replica.client.watch(choice))
+          : calls.watch((...given) => watched(choice, select(...given)));
       try {
-        for await (const value of calls.watch((...given) => watched(choice, select(...given)))) {
+        for await (const value of values) {
           const text = describeValue(value);
           if (text === seen.watched[choice])
             this.#report("consistent-watches", `${who} repeats a value`);
           seen.watched[choice] = text;
-          if (choice > 0) continue;
+          if (choice === ONE_PART) continue;
           this.#checkAnswer(who, value as Answer, least);
           least = value as Answer;
         }
@@ -423,8 +436,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
         this.#onError(who, replica, error);
       }
     };
-    if (this.#program.features.has("watch"))
-      for (const choice of [0, 1]) watch(choice).catch(ignore);
+    for (const choice of this.#watches) watch(choice).catch(ignore);
     if (machine.newest === 1) return;
     seen.waitsForVersion = true;
     const onSwitch = async (): Promise<void> => {
@@ -466,7 +478,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
     if (waitsForVersion === true && version === 2)
       this.#report("queries-wake", `${who} still waits for version 2`);
     if (ending > 0) this.#report("consistent-watches", `${who} has a watch that does not end`);
-    for (const choice of this.#program.features.has("watch") ? [0, 1] : []) {
+    for (const choice of this.#watches) {
       const expected = describeValue(
         watched(choice, this.#select(who, state.value, version, choice)),
       );
@@ -542,9 +554,14 @@ function remoteAnswer(answer: unknown): Answer {
   return { ...(answer as Answer), text: describeValue((answer as Answer).part) };
 }
 
-/** The first watch of a process sees each command, and the second only the changes of one part. */
+async function* remoteAnswers(watch: AsyncIterable<{ answer: unknown }>): AsyncGenerator<Answer> {
+  for await (const { answer } of watch) yield remoteAnswer(answer);
+}
+
+/** Returns what a watch yields for the answer of its selector. */
 function watched(choice: number, answer: Answer): unknown {
-  return choice === 0 ? answer : answer.part;
+  if (choice === REMOTE) return remoteAnswer({ ...answer, part: choice });
+  return choice === ONE_PART ? answer.part : answer;
 }
 
 /** Changes a value that belongs to the caller, which must have no effect on the cluster. */

@@ -7,6 +7,7 @@
  */
 
 import { unpackChecked } from "../codec/rules.ts";
+import { HeldInputs } from "../codec/sizes.ts";
 import { verificationRule } from "../codec/verification.ts";
 import type { LogIndex } from "../../core/types.ts";
 import { isRaftError, RaftError, rejection } from "../errors.ts";
@@ -30,7 +31,8 @@ import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
 import { read, watch } from "./queries.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
-import { encodeMemberRequest, type MemberRequest } from "../protocol/requests.ts";
+import { encodeMemberRequest, limitSize, type MemberRequest } from "../protocol/requests.ts";
+import { MAX_COMMAND_BYTES } from "../protocol/responses.ts";
 import type { CallOptions, ConnectOptions, ReadOptions } from "./options.ts";
 import { membersFrom, statusFrom, type RemoteStatus } from "../protocol/status.ts";
 
@@ -56,7 +58,8 @@ const VERIFY_TIMEOUT_MS = 3_600_000;
  * - `RAFT_TIMEOUT`: the call did not finish within its `timeoutMs`.
  * - `RAFT_ABORTED`: the call was aborted by its `signal`.
  * - `RAFT_STOPPED`: the client was closed.
- * - `RAFT_OVERLOADED`: the client has `maxPending` unfinished calls, or the call has waited too long for its turn.
+ * - `RAFT_OVERLOADED`: the client has `maxPending` unfinished calls, their commands are as large as an eighth of the heap, or the call has
+ *   waited too long for its turn.
  * - `RAFT_INVALID_COMMAND`, `RAFT_INVALID_OPTION`: an argument is invalid.
  * - `RAFT_TOO_LARGE`: the command or the query is too large.
  * - `RAFT_SESSION_EXPIRED`: the members have forgotten the client's session, or the result of this command, before the
@@ -81,6 +84,7 @@ export class RaftClient<
   Machine extends StateMachine | { readonly commands: object } = StateMachine,
 > implements AsyncDisposable {
   readonly #calls: Calls;
+  readonly #inputs = new HeldInputs();
 
   /**
    * Creates a client from one `host:port` address, several addresses, or an options object. The client connects on its first call; use
@@ -120,8 +124,10 @@ export class RaftClient<
         const text = `a command must be a Uint8Array, not ${format(command)}`;
         throw rejection("RAFT_INVALID_COMMAND", text);
       }
-      return this.#calls
-        .propose(new Uint8Array(command), acceptResult<never>, options)
+      limitSize("command", command, MAX_COMMAND_BYTES);
+      const send = () => this.#calls.propose(new Uint8Array(command), acceptResult<never>, options);
+      return this.#inputs
+        .during(command.length, send)
         .then(({ index, result }) => ({ index, result: resultFor(command, result) }));
     });
   }

@@ -2,7 +2,9 @@
 
 import { getHeapStatistics } from "node:v8";
 import { rejection } from "../errors.ts";
+import { sizeOf } from "../util/format.ts";
 import { isObject } from "../util/objects.ts";
+import { orReject } from "../util/promises.ts";
 import { MAX_DEPTH, toText, withoutView } from "./values.ts";
 
 /** Maximum size in bytes of an input, a result and a remote answer, which must fit into a frame. */
@@ -26,6 +28,37 @@ export function heapLimit(): number {
 /** Returns the number of bytes that the values of calls may take in the heap. */
 export function roomForCalls(): number {
   return heapLimit() / 8;
+}
+
+/** Inputs and results up to this size in bytes do not count towards `roomForCalls`. Their number is limited. */
+export const SMALL_BYTES = 512;
+
+/** Counts the large inputs of unfinished calls. `maxPending` alone would let them end the process. */
+export class HeldInputs {
+  #bytes = 0;
+  #room: number | undefined;
+
+  /** Counts an input until the returned function is first called. Throws `RAFT_OVERLOADED`. */
+  hold(bytes: number): () => void {
+    let own = bytes > SMALL_BYTES ? bytes : 0;
+    const held = this.#bytes;
+    if (own > 0 && held > 0 && held + own > (this.#room ??= roomForCalls())) {
+      const text = `the inputs of the unfinished calls have ${sizeOf(held)}, and may only fill an eighth of the heap`;
+      throw rejection("RAFT_OVERLOADED", text);
+    }
+    this.#bytes += own;
+    return () => {
+      this.#bytes -= own;
+      own = 0;
+    };
+  }
+
+  /** Counts an input until its call has ended. Throws like `hold`. */
+  during<Value>(bytes: number, call: () => Promise<Value>): Promise<Value> {
+    if (bytes <= SMALL_BYTES) return call();
+    const release = this.hold(bytes);
+    return orReject(call).finally(release);
+  }
 }
 
 /** Like `toText`. Throws `RAFT_TOO_LARGE` if the text is certain to exceed `MAX_TEXT_BYTES`, or the value has too many parts for the heap. */

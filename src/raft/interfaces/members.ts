@@ -60,7 +60,7 @@ export interface MembersChanged {
   readonly members: readonly MemberStatus[];
 }
 
-/** A command of a definition that has failed in the last five minutes, or its `whileLeading`. A `Refusal` is no failure. */
+/** A command of a definition that has failed in the last five minutes, or its `query` or `whileLeading`. A `Refusal` is no failure. */
 export interface RecentFailure {
   readonly name: string;
   /** Number of its failures since it last went five minutes without one. */
@@ -75,6 +75,6 @@ export interface RecentFailure {
 export interface DefinitionStatus {
   /** The active version, or 0 while the member does not know it. */
   readonly version: number;
-  /** Up to ten failures, the latest first. Only the leader lists them. */
+  /** Up to ten failures, the latest first. The leader lists those of commands. Each member lists those of its own schemas and functions. */
   readonly failures: readonly RecentFailure[];
 }

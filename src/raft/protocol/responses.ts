@@ -26,10 +26,13 @@ import {
   textOf,
   variants,
 } from "../codec/rules.ts";
+import { toSmallText } from "../codec/sizes.ts";
+import { fromText } from "../codec/values.ts";
 import type { LogIndex, Term } from "../../core/types.ts";
 import { ERROR_CODES, RaftError, type LeaderHint } from "../errors.ts";
 import { oneOf, optional, trueOrFalse } from "../util/check-options.ts";
 import { SHED } from "../util/load-shedding.ts";
+import { isRefusal, Refusal } from "../util/refusal.ts";
 
 /** Version of the protocol, at the start of every frame. Frames with another version are rejected. */
 export const PROTOCOL_VERSION: number = 19;
@@ -45,6 +48,9 @@ export const MAX_COMMAND_BYTES: number = MAX_CLIENT_FRAME_BYTES / 2;
 
 /** Maximum number of requests or responses in a frame. */
 export const MAX_ITEMS_PER_FRAME = 1024;
+
+/** Maximum number of characters of a `Refusal` in an error. No limit of bytes applies to the errors that wait to be sent. */
+const MAX_REFUSAL_LENGTH = 1000;
 
 /** Maximum number of members whose addresses a node sends to its clients. */
 export const MAX_ADDRESSES = 32;
@@ -138,6 +144,7 @@ const itemRule = variants({
     message: anyText,
     outcome: optional(oneOf("rejected", "unknown")),
     leader: optional(leaderHintRule),
+    refusal: optional(anyText),
   },
   waiting: { ids: arrayOf(natural) },
   cluster: {
@@ -197,22 +204,49 @@ function packItem(item: NodeItem): unknown {
     return { ...item, addresses: item.addresses.slice(0, MAX_ADDRESSES) };
   if (item.type !== "failed") return item;
   if (item.error === SHED) return [LATE, item.id];
-  const { code, message, outcome, leader } = item.error;
-  return { type: "failed", id: item.id, code, message, outcome, leader };
+  const { code, message, outcome, leader, cause } = item.error;
+  return {
+    type: "failed",
+    id: item.id,
+    code,
+    message,
+    outcome,
+    leader,
+    refusal: textOfRefusal(cause),
+  };
+}
+
+/** Returns `undefined` unless `cause` is a `Refusal` that can be sent. The message of the error still has its code then. */
+function textOfRefusal(cause: unknown): string | undefined {
+  try {
+    const text = isRefusal(cause) ? toSmallText("refusal", [cause.code, cause.fields]) : undefined;
+    return text !== undefined && text.length <= MAX_REFUSAL_LENGTH ? text : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function refusalFrom(text: string): Refusal {
+  try {
+    return new Refusal(...(fromText(text, "new") as ConstructorParameters<typeof Refusal>));
+  } catch {
+    throw badFrame("contains an invalid refusal");
+  }
 }
 
 function itemFrom(packed: unknown): NodeItem {
   if (Array.isArray(packed)) return frequentItemFrom(packed);
   const item = checked(itemRule, "response", packed);
   if (item.type !== "failed") return item;
-  const { id, code, message, outcome, leader } = item;
+  const { id, code, message, outcome, leader, refusal } = item;
+  const cause = refusal === undefined ? undefined : refusalFrom(refusal);
   const known = ERROR_CODES.find((each) => each === code);
   // The node may be newer and use codes that this version does not know. Only the outcome matters then.
   const text = known === undefined ? `${code}: ${message}` : message;
   return {
     type: "failed",
     id,
-    error: new RaftError(known ?? "RAFT_INTERNAL", text, { outcome, leader }),
+    error: new RaftError(known ?? "RAFT_INTERNAL", text, { outcome, leader, cause }),
   };
 }
 

@@ -10,6 +10,7 @@ type Count = CallCount & { refusals: number };
 
 export class Activity {
   readonly whileLeading: Count;
+  readonly query: Count;
   readonly #commands = new Map<string, Count>();
   readonly #counts: readonly Count[];
   readonly #name: string;
@@ -22,8 +23,11 @@ export class Activity {
     for (const command of versions.flatMap(({ commands }) => [...commands.keys()]))
       this.#commands.set(command, { ...zeros, kind: "command", name: command });
     this.whileLeading = { ...zeros, kind: "query", name: "whileLeading" };
-    const hasTask = versions.some(({ whileLeading }) => whileLeading !== undefined);
-    this.#counts = [...this.#commands.values(), ...(hasTask ? [this.whileLeading] : [])];
+    this.query = { ...zeros, kind: "query", name: "query" };
+    const declared = (["whileLeading", "query"] as const).filter((each) =>
+      versions.some((version) => version[each] !== undefined),
+    );
+    this.#counts = [...this.#commands.values(), ...declared.map((each) => this[each])];
     this.#name = name;
     this.#state = state;
   }

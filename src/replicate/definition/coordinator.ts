@@ -10,7 +10,7 @@ import type { Announcer, LedMember, LedMembers } from "../../raft/interfaces/hoo
 import type { MachineHost, Supervised } from "../../raft/interfaces/hooks/supervised.ts";
 import type { DefinitionStatus } from "../../raft/interfaces/members.ts";
 import { format } from "../../raft/util/format.ts";
-import { describeThrown, errorLine, MARK } from "./commands.ts";
+import { describeThrown, MARK } from "./commands.ts";
 import { MAX_VALUE_BYTES, outlineOf, type AnyDefinition, type Outline } from "./definition.ts";
 import { encodeStart } from "./entries.ts";
 import type { Machine } from "./machine.ts";
@@ -40,6 +40,9 @@ export interface Report {
 
 type Reporter = LedMember & Report;
 
+/** Maximum number of failures in a status. */
+const MAX_FAILURES = 10;
+
 /** Time in milliseconds after which a notice is sent again, and after which a member counts as unreachable. */
 const REPEAT_MS = 100;
 export const UNREACHABLE_AFTER_MS = 1000;
@@ -65,6 +68,8 @@ export class Coordinator implements Supervised, Announcer {
   #report: { readonly text: string; readonly from: readonly unknown[] } = { text: "", from: [] };
   #sent = { text: "", time: 0 };
   #restsUntil = -Infinity;
+  /** Only a leader knows the cluster time, so for the other members no failure in the log is recent. */
+  #clusterTime = Infinity;
   #slow: { readonly graceMs: number; readonly until: number } | undefined;
 
   constructor(machine: Machine, runner: CommandRunner, { maxVersion = Infinity }: AnyDefinition) {
@@ -85,7 +90,7 @@ export class Coordinator implements Supervised, Announcer {
 
   onTurn(now: number): void {
     this.#machine.onTurn(now);
-    if (this.#host.leader() !== this.#host.id) this.#machine.failures.now = Infinity;
+    if (this.#host.leader() !== this.#host.id) this.#clusterTime = Infinity;
     if (now > (this.#slow?.until ?? Infinity)) this.#slow = undefined;
   }
 
@@ -132,8 +137,10 @@ export class Coordinator implements Supervised, Announcer {
   }
 
   get status(): DefinitionStatus {
-    const { header, failures } = this.#machine;
-    return { version: header.version, failures: failures.list() };
+    const { header, failures, ownFailures, now } = this.#machine;
+    const all = [...failures.listAt(this.#clusterTime), ...ownFailures.listAt(now)];
+    const latest = all.toSorted((a, b) => a.agoMs - b.agoMs).slice(0, MAX_FAILURES);
+    return { version: header.version, failures: latest };
   }
 
   get announcement(): string {
@@ -179,7 +186,7 @@ export class Coordinator implements Supervised, Announcer {
 
   /** Sends the notice, with the fields in `more`, to the members that lack it. */
   tell(all: readonly Reporter[], { time }: LedCluster, more?: object): Notice {
-    this.#machine.failures.now = time;
+    this.#clusterTime = time;
     const graces = all.map(({ graceMs = 0, isUnreachable }) => (isUnreachable ? 0 : graceMs));
     const next = nextVersionOf(all, this.#machine.header.version + 1, this.#host.id);
     const silent = next === undefined ? [] : all.filter(isSilent).map(({ name }) => name);
@@ -215,10 +222,9 @@ export class Coordinator implements Supervised, Announcer {
       if (bytes.length <= MAX_VALUE_BYTES) return bytes;
       throw new RangeError(`its command has more than ${MAX_VALUE_BYTES} bytes`);
     } catch (error) {
-      const text = describeThrown(error);
-      logger.error(`whileLeading has failed: ${text}`);
+      logger.error(`whileLeading has failed: ${describeThrown(error)}`);
       count.errors += 1;
-      machine.failures.add(count.name, errorLine("RAFT_QUERY_FAILED", "rejected", text), time);
+      machine.onFailure(count.name, "RAFT_QUERY_FAILED", error);
       return undefined;
     } finally {
       const now = clock.now();

@@ -5,14 +5,16 @@
 
 import { assert } from "../../core/assert.ts";
 import type { LogIndex } from "../../core/types.ts";
-import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
+import { isRaftError, RaftError, rejection, type RaftErrorCode } from "../../raft/errors.ts";
 import type { AppliedCommand } from "../../raft/interfaces/state-machine.ts";
 import type { StateRecord } from "../../raft/interfaces/verification.ts";
 import { Notifier, Wait, Waits } from "../../raft/interfaces/waiting.ts";
 import { atLimit, BOUNDS, type Bounds } from "../../raft/util/bounds.ts";
 import { isObject } from "../../raft/util/objects.ts";
+import { isRefusal } from "../../raft/util/refusal.ts";
 import { Activity } from "./activity.ts";
-import { commandFrom, describeThrown, lineOf, MARK, NOT_JSON, observed } from "./commands.ts";
+import { commandFrom, describeThrown, errorLine, lineOf, MARK, NOT_JSON } from "./commands.ts";
+import { observed, readable } from "./commands.ts";
 import { assertFits, versionOf, versionsOf } from "./definition.ts";
 import type { AnyDefinition, Outline, Version } from "./definition.ts";
 import type { Patch } from "../draft/patch.ts";
@@ -57,7 +59,10 @@ export class Machine {
   /** Whether this is the definition that has written the log. Without it, the state can only be restored and shown. */
   hasCode = true;
   readonly activity: Activity;
+  /** The failures in the log, so that a failover loses none. They are in cluster time, so that an old one stays old when it is applied again. */
   readonly failures = new RecentFailures();
+  /** The failures that only this member sees, by its own clock: those of a schema, of `query` and of `whileLeading`. */
+  readonly ownFailures = new RecentFailures();
   readonly bounds: Bounds;
   views: Pick<Views, "read" | "forget" | "size"> = new Views();
   readonly #changes = new Notifier();
@@ -85,6 +90,11 @@ export class Machine {
     return Math.max(this.state.graceMs, graceFor(this.#parts));
   }
 
+  /** The time of this member's clock in milliseconds. */
+  get now(): number {
+    return this.state.host?.clock.now() ?? 0;
+  }
+
   /** The active definition. */
   get definition(): Version {
     return this.versions.get(this.version) as Version;
@@ -106,7 +116,10 @@ export class Machine {
       if (command?.parse !== undefined) output = command.parse(`the input of ${name}`, input);
     } catch (cause) {
       const isInvalid = isRaftError(cause, "RAFT_INVALID_COMMAND");
-      this.activity.onCall(name, isInvalid ? MARK.refusal : MARK.error, 0);
+      // Without issues, the schema has failed, and not the input.
+      const isRefused = isInvalid && "issues" in cause;
+      this.activity.onCall(name, isRefused ? MARK.refusal : MARK.error, 0);
+      if (!isRefused) this.onFailure(name, "RAFT_INVALID_COMMAND", cause);
       if (isInvalid) throw cause;
       throw rejection("RAFT_INVALID_COMMAND", describeThrown(cause), { cause });
     }
@@ -151,9 +164,26 @@ export class Machine {
     if (typeof asked === "function")
       return observed(this.view((state) => asked(state, { version })));
     if (query === undefined) return this.state.value;
-    const answer = observed(this.view((state) => query.call(definition, state, asked)));
-    if (answer instanceof Wait) this.#waits.add(answer);
-    return answer;
+    const count = this.activity.query;
+    const startedAt = this.activity.isObserved ? this.now : undefined;
+    try {
+      const answer = observed(this.view((state) => query.call(definition, state, asked)));
+      if (answer instanceof Wait) this.#waits.add(answer);
+      return answer;
+    } catch (thrown) {
+      const error = readable(thrown);
+      count[isRefusal(error) ? "refusals" : "errors"] += 1;
+      if (!isRefusal(error)) this.onFailure(count.name, "RAFT_QUERY_FAILED", error);
+      throw error;
+    } finally {
+      count.calls += 1;
+      if (startedAt !== undefined) count.ms += this.now - startedAt;
+    }
+  }
+
+  /** Adds an exception of the definition's code to `ownFailures`. */
+  onFailure(name: string, code: RaftErrorCode, thrown: unknown): void {
+    this.ownFailures.add(name, errorLine(code, "rejected", describeThrown(thrown)), this.now);
   }
 
   /** Returns a `Wait` for the next `revision`. */

@@ -28,7 +28,7 @@ import { overlayPatch, type Patch } from "../draft/patch.ts";
 import { bufferOf, entriesOf, hasMark } from "./entries.ts";
 import { SLICE_MS } from "./held-state.ts";
 import type { Machine } from "./machine.ts";
-import { MAX_TEXT_BYTES, toSmallText } from "../../raft/codec/sizes.ts";
+import { MAX_TEXT_BYTES, roomForCalls, SMALL_BYTES, toSmallText } from "../../raft/codec/sizes.ts";
 import { copyOf } from "../../raft/codec/values.ts";
 
 /** A run that this member has not applied yet. */
@@ -40,6 +40,16 @@ interface Flight {
   /** `Header.indexOffset` after it. */
   readonly indexOffset: number;
 }
+
+/** Commands that share a patch. `texts` are their lines in the run. */
+interface Section {
+  readonly count: number;
+  readonly patch: Patch | undefined;
+  readonly texts: readonly string[];
+}
+
+const NO_ROOM =
+  "the results and changes of the calls that share this log entry may only fill an eighth of the heap: make fewer such calls at once";
 
 /** Maximum size in bytes of a patch, which must fit into a string. */
 const MAX_PATCH_BYTES = 500_000_000;
@@ -62,6 +72,7 @@ export class CommandRunner implements Runner {
   #overlay = { revision: -1, layer: new Layer(), flights: 0, patches: 0 };
   readonly #loggedAt = new Map<string, number>();
   #hasWarned = false;
+  readonly #room = roomForCalls();
 
   constructor(machine: Machine) {
     this.#machine = machine;
@@ -102,10 +113,11 @@ export class CommandRunner implements Runner {
           if (sender === MARK.upgrade) return this.#upgrade(info, place.maxBytes);
           const isFirst = done === 0;
           const draft = new Draft(this.#machine.state.value, this.#layer());
-          const section = this.#section(draft, lines, done, info, startedAt + SLICE_MS);
+          const room = this.#room - flight.bytes;
+          const section = this.#section(draft, lines, done, info, startedAt + SLICE_MS, room);
           done += section.count;
           if (section.patch !== undefined) flight.patches.push(section.patch);
-          for (const each of section.texts) flight.bytes += each.length;
+          flight.bytes += lengthOf(section.texts);
           texts.push(...section.texts);
           last = isFirst && section.patch !== undefined ? draft : undefined;
           return done < lines.length ? undefined : entriesOf(texts, place.maxBytes);
@@ -123,7 +135,7 @@ export class CommandRunner implements Runner {
   }
 
   get #now(): number {
-    return this.#machine.state.host?.clock.now() ?? 0;
+    return this.#machine.now;
   }
 
   /** Forgets the runs that are applied, and those of an earlier term. */
@@ -151,36 +163,46 @@ export class CommandRunner implements Runner {
     }
   }
 
-  /** Runs commands from position `from` on, until none is left or the time is up. They share one patch. */
+  /**
+   * Runs commands from position `from` on, until none is left, or the time or the `room` of their batch is used up. They share one patch.
+   * Without room, one command runs, and counts only if it logs little.
+   */
   #section(
     draft: Draft,
     lines: readonly string[],
     from: number,
     info: CommandInfo,
     endsAt: number,
-  ) {
+    room: number,
+  ): Section {
     const [results, subjects]: [string[], Subject[]] = [[], []];
+    let left = room;
     do {
       const [line, index] = [lines[from + results.length], info.index + from + results.length];
-      results.push(line ? this.#command(draft, line, { ...info, index }, subjects) : "");
-    } while (from + results.length < lines.length && this.#now < endsAt);
-    const count = results.length;
+      const result = line ? this.#command(draft, line, { ...info, index }, subjects) : "";
+      results.push(result);
+      left -= result.length;
+    } while (from + results.length < lines.length && left > 0 && this.#now < endsAt);
     try {
       const patch = draft.finish();
       const notices = [...new Set(subjects)].map((subject) => `\t${JSON.stringify(subject)}`);
-      return { count, patch, texts: results.concat(patch ? patchLine(patch) : [], notices) };
+      const texts = results.concat(patch ? patchLine(patch) : [], notices);
+      if (room > 0 || lengthOf(texts) <= SMALL_BYTES + (lines[from] as string).length)
+        return { count: results.length, patch, texts };
+      return this.#dropped(results, errorLine("RAFT_OVERLOADED", "rejected", NO_ROOM));
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;
       const text = `the changes of the command have more than ${MAX_PATCH_BYTES} bytes`;
-      const result = errorLine("RAFT_TOO_LARGE", "rejected", text);
-      for (const [name = "", own] of results.map((line) => line.split("\t", 2)))
-        if (own !== undefined && isSuccess(own)) this.#machine.activity.onLateError(name);
-      return {
-        count,
-        patch: undefined,
-        texts: results.map((line) => line && line.replace(/\t.*/s, `\t${result}`)),
-      };
+      return this.#dropped(results, errorLine("RAFT_TOO_LARGE", "rejected", text));
     }
+  }
+
+  /** Returns a section without effect, in which each of these commands ends with `error`. */
+  #dropped(results: readonly string[], error: string): Section {
+    for (const [name = "", own] of results.map((line) => line.split("\t", 2)))
+      if (own !== undefined && isSuccess(own)) this.#machine.activity.onLateError(name);
+    const texts = results.map((line) => line && line.replace(/\t.*/s, `\t${error}`));
+    return { count: results.length, patch: undefined, texts };
   }
 
   /** Returns the line of a command. Adds the subjects that it has notified to `subjects`, unless it has no effect. */
@@ -279,6 +301,10 @@ export class CommandRunner implements Runner {
 /** Returns a run that logs this payload as it is. */
 export function unchanged(payload: Uint8Array): Run {
   return { step: () => [payload], shrinks: () => true, end: () => undefined };
+}
+
+function lengthOf(texts: readonly string[]): number {
+  return texts.reduce((sum, { length }) => sum + length, 0);
 }
 
 function isSuccess(result: string): boolean {

@@ -4,10 +4,14 @@
  * They must not be proxies, because libraries ask V8 whether a value is a `Map`: lodash would clone a proxy as an empty map, and Node would call
  * any two sets equal. So they are real collections with other methods. Their only real item is a symbol, at which `structuredClone` throws
  * instead of returning an empty copy. They are frozen, so that immer does not walk them.
+ *
+ * `Map.prototype.get.call(map, key)` reads the real items, and calls no code that could answer or throw. Only a real collection with the whole
+ * content satisfies both that call and `util.types.isMap`, and filling one would make each command as slow as its collection is large.
  */
 
 import { inspect } from "node:util";
 import { STANDS_FOR } from "../../raft/codec/values.ts";
+import { inspected } from "./inspection.ts";
 
 /** The content of a collection, with keys and values as the user's function sees them. */
 export interface Backing {
@@ -130,7 +134,7 @@ class StateMap extends Map<unknown, unknown> {
   }
 
   [inspect.custom](): Map<unknown, unknown> {
-    return new Map(this);
+    return inspected(this, new Map(this));
   }
 }
 
@@ -190,7 +194,7 @@ class StateSet extends Set<unknown> {
   }
 
   [inspect.custom](): Set<unknown> {
-    return new Set(this);
+    return inspected(this, new Set(this));
   }
 }
 

@@ -9,6 +9,7 @@ import { inspect } from "node:util";
 import { putField } from "../../raft/util/objects.ts";
 import { STANDS_FOR } from "../../raft/codec/values.ts";
 import { HOLE, indexOf, MAX_HOLES, namesOf, type Keyed, type List } from "./contents.ts";
+import { inspected } from "./inspection.ts";
 
 /** An object of the state within one command, as far as its proxy needs it. `handles.ts` implements it. */
 interface Handle {
@@ -53,7 +54,8 @@ class ObjectTarget {
 
   /** `inspect` looks for this method on the target, and calls it on the proxy. */
   [inspect.custom](): object {
-    return Object.fromEntries(Object.entries(this));
+    const fields = Object.fromEntries(Object.entries(this));
+    return inspected(this, Object.setPrototypeOf(fields, Reflect.getPrototypeOf(this)) as object);
   }
 }
 
@@ -68,7 +70,7 @@ class ArrayTarget extends Array<unknown> {
   static readonly handleOf = (target: ArrayTarget): Handle => target.#handle;
 
   [inspect.custom](): unknown[] {
-    return this.slice();
+    return inspected(this, this.slice());
   }
 }
 

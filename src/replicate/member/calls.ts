@@ -11,7 +11,6 @@ import {
   throwIfInvalid,
 } from "../../raft/util/check-options.ts";
 import { isObject } from "../../raft/util/objects.ts";
-import { sizeOf } from "../../raft/util/format.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import { RaftClient } from "../../raft/client/client.ts";
 import type { Batcher, CallLimits, WriteConditions } from "../../raft/client/operation.ts";
@@ -21,7 +20,7 @@ import { isRaftError, rejection, type RaftError } from "../../raft/errors.ts";
 import { errorLine, MARK, resultFrom } from "../definition/commands.ts";
 import type { Machine } from "../definition/machine.ts";
 import { withBareState } from "../draft/views.ts";
-import { PART_BYTES, roomForCalls, sizeOfValue } from "../../raft/codec/sizes.ts";
+import { HeldInputs, PART_BYTES, sizeOfValue } from "../../raft/codec/sizes.ts";
 import { copyOf, fromText } from "../../raft/codec/values.ts";
 import { NodeCall } from "../../raft/node/call.ts";
 import type { RaftNode } from "../../raft/node/node.ts";
@@ -39,9 +38,6 @@ const RETRY_MS = 20;
 
 /** Time in milliseconds for which a large result is kept for its caller. */
 const KEEP_MS = 60_000;
-
-/** Larger inputs than this count towards `roomForCalls`. */
-const SMALL_BYTES = 512;
 
 /** Returns the error for the calls of a member that `cause` has stopped. */
 export function stoppedBy(cause: RaftError): RaftError {
@@ -152,9 +148,7 @@ export class DefinitionCalls {
   /** The results for which their batch had no room, by their keys. The log of this member has them, too. */
   readonly #kept = new Map<string, { readonly line: string; readonly at: number }>();
   #wasReady = false;
-  /** The size in bytes of the large inputs of unfinished calls, and its limit. */
-  #heldBytes = 0;
-  #room: number | undefined;
+  readonly #inputs = new HeldInputs();
   readonly #watches: Watches;
 
   constructor(member: MemberCalls, machine: Machine) {
@@ -176,13 +170,11 @@ export class DefinitionCalls {
       this.#member.assertRunning();
       if (this.#knowsVersion) {
         const command = this.#machine.parse(name, input);
-        if (command.length <= SMALL_BYTES) return this.#send(command, options);
-        const release = this.#hold(command.length);
-        return orReject(() => this.#send(command, options)).finally(release);
+        return this.#inputs.during(command.length, () => this.#send(command, options));
       }
       if (options !== undefined) checkOptions(options, callRules);
       const { bytes, parts } = sizeOfValue("input", input);
-      const release = this.#hold(bytes + PART_BYTES * parts);
+      const release = this.#inputs.hold(bytes + PART_BYTES * parts);
       const copy = captured(input);
       const call = (rest: CallOptions) => (release(), this.propose(name, copy, rest));
       return this.#whenReady(options, call).finally(release);
@@ -230,21 +222,6 @@ export class DefinitionCalls {
 
   #send(command: string, options: CallOptions | undefined): Promise<unknown> {
     return this.#member.calls.propose(command, this.#accept, options, callRules, this.#batched);
-  }
-
-  /** Counts an input until the returned function is first called. `maxPending` alone would let large ones end the process. */
-  #hold(bytes: number): () => void {
-    let own = bytes > SMALL_BYTES ? bytes : 0;
-    const held = this.#heldBytes;
-    if (own > 0 && held > 0 && held + own > (this.#room ??= roomForCalls())) {
-      const text = `the inputs of the unfinished calls have ${sizeOf(held)}, and may only fill an eighth of the heap`;
-      throw rejection("RAFT_OVERLOADED", text);
-    }
-    this.#heldBytes += own;
-    return () => {
-      this.#heldBytes -= own;
-      own = 0;
-    };
   }
 
   get #now(): number {

@@ -70,6 +70,24 @@ describe.each([
   });
 });
 
+test("inspect prints a draft and a view like the plain value, with its cycles", () => {
+  const print = (state: object) => inspect(state, { depth: null });
+  const change = (state: Shelf) => {
+    const all: unknown[] = [state, Object.create(null)];
+    all.push(all, new Map([[1, all]]), new Set([state]));
+    const before = print(Object.assign(state, { all }));
+    state.map.set("b", { n: state.list.push({ id: 3 }) });
+    return [before, print(state)];
+  };
+  const [plain, own] = [
+    shelf(),
+    loneMachine({ name: "test", initial: shelf(), commands: { change, print } }),
+  ];
+
+  expect(own.propose("change")).toEqual(change(plain));
+  expect([own.propose("print"), own.query(print)]).toEqual([print(plain), print(plain)]);
+});
+
 test.each<[string, (state: Shelf) => unknown]>([
   ["could not be cloned", (state) => structuredClone(state.map)],
   [

@@ -130,3 +130,34 @@ test("an exception of whileLeading shows in the status and in the metrics", asyn
   expect(failure?.name).toBe("whileLeading");
   expect(valuesOf("call_errors_total", "whileLeading")).toEqual([failure?.count]);
 });
+
+test("an exception of a query or a schema shows in the status of its member and in the metrics", async () => {
+  const valuesOf = newMetrics();
+  const input = z.string().transform((text) => JSON.parse(text) as string);
+  const buggy = {
+    ...shop,
+    commands: { add: { ...shop.commands.add, input } },
+    query(_: State, text: string) {
+      if (text === "no") throw new Refusal("NO");
+      return JSON.parse(text) as unknown;
+    },
+  };
+  const { at, propose, settle, clock } = await membersOf(buggy, buggy, buggy);
+  const failures = () => at(2).node.status().definition?.failures;
+
+  for (const text of ["1", "no", "{"]) await settle(at(2).read(text as never)).catch(ignore);
+  await clock.advance(10);
+  for (const text of [5, "{"]) await propose(2, "add", text).catch(ignore);
+  await clock.advance(1000);
+
+  expect(failures()).toMatchObject([
+    { name: "add", count: 1 },
+    { name: "query", count: 1 },
+  ]);
+  const counts = ["calls", "call_refusals", "call_errors"].map((name) =>
+    sum(valuesOf(`${name}_total`, 'name="query"')),
+  );
+  expect(counts).toEqual([3, 1, 1]);
+  await clock.advance(RECENT_MS);
+  expect(failures()).toEqual([]);
+});

@@ -2,7 +2,7 @@
 
 import { describe, expect, test } from "vitest";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
-import { defineState, jsonCommand, Notifier } from "../../../src/raft/index.ts";
+import { defineState, jsonCommand, Notifier, Refusal } from "../../../src/raft/index.ts";
 import { heapLimit } from "../../../src/raft/codec/sizes.ts";
 import { eachValue } from "../../formats/definitions.ts";
 import { Cluster } from "../../support/cluster.ts";
@@ -49,6 +49,25 @@ describe("a remote read", () => {
     await put(1, new Set([5n]));
 
     expect((await settle(client.read())).answer).toEqual({ values: new Map([[1, new Set([5n])]]) });
+  });
+
+  test("has the refusal of its query as the cause, like a local one", async () => {
+    const query = (_: object, size: number) => {
+      throw new Refusal("NO_SUCH_KEY", { known: new Set([1n, "x".repeat(size)]) });
+    };
+    const { client, settle, at } = await start({ ...boardOf(), query });
+
+    const calls = [at(1).read(1 as never), client.read(1), client.watch(1).next()];
+    for (const { reason: error } of (await settle(
+      Promise.allSettled(calls),
+    )) as PromiseRejectedResult[]) {
+      const cause = { isRefusal: true, code: "NO_SUCH_KEY", fields: { known: new Set([1n, "x"]) } };
+      expect(error).toMatchObject({ code: "RAFT_QUERY_FAILED", cause });
+    }
+    await expect(settle(client.read(20_000))).rejects.toMatchObject({
+      message: expect.stringContaining("NO_SUCH_KEY"),
+      cause: { code: "RAFT_QUERY_FAILED" },
+    });
   });
 
   test("fails alone if its query or its answer is too large", async () => {
@@ -210,24 +229,30 @@ describe("a large input", () => {
     expect(() => jsonCommand("put", doubled)).toThrow("the input has more than");
   });
 
-  test("another one is refused while unfinished ones fill an eighth of the heap, and small ones go on @slow", async () => {
-    const { at, settle } = await start();
-    const stop = new AbortController();
-    const propose = (value: string) =>
-      at(1)
-        .propose("put", ["a", value], { signal: stop.signal })
-        .then(
+  test.each(["member", "client"])(
+    "a %s refuses another one while unfinished ones fill an eighth of the heap, and small ones go on @slow",
+    async (caller) => {
+      const { at, client, settle } = await start();
+      const stop = new AbortController();
+      const large = jsonCommand("put", ["a", MIB]);
+      const send = (value: string, signal?: AbortSignal): Promise<unknown> =>
+        caller === "member"
+          ? at(1).propose("put", ["a", value], { signal })
+          : client.propose(value === MIB ? large : jsonCommand("put", ["a", value]), { signal });
+      const propose = (value: string) =>
+        send(value, stop.signal).then(
           () => "done",
           ({ code }: { code: string }) => code,
         );
-    const room = Math.floor(heapLimit() / 8 / 2 ** 20);
+      const room = Math.floor(heapLimit() / 8 / 2 ** 20);
 
-    const calls = [...Array.from({ length: room + 1 }, () => propose(MIB)), propose("small")];
-    stop.abort();
+      const calls = [...Array.from({ length: room + 1 }, () => propose(MIB)), propose("small")];
+      stop.abort();
 
-    const codes = await Promise.all(calls);
-    expect(codes.slice(-2)).toEqual(["RAFT_OVERLOADED", "RAFT_ABORTED"]);
-    expect(codes.indexOf("RAFT_OVERLOADED")).toBeGreaterThanOrEqual(room - 1);
-    await settle(at(1).propose("put", ["a", MIB]));
-  });
+      const codes = await Promise.all(calls);
+      expect(codes.slice(-2)).toEqual(["RAFT_OVERLOADED", "RAFT_ABORTED"]);
+      expect(codes.indexOf("RAFT_OVERLOADED")).toBeGreaterThanOrEqual(room - 1);
+      await settle(send(MIB));
+    },
+  );
 });

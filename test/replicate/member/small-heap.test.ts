@@ -1,4 +1,4 @@
-/** Large inputs, in a process with a heap of 128 MiB. Each gets an error, and the member goes on. */
+/** Large inputs and results, in a process with a heap of 128 MiB. Each gets an error, and the member goes on. */
 // @module-tag slow
 
 import { execFile } from "node:child_process";
@@ -10,9 +10,12 @@ async function outputOf(program: string): Promise<string> {
     import { memoryStorage, replicate } from "quorate/raft";
     import { z } from "zod";
     const run = (state) => (state.count += 1);
-    const commands = { any: run, numbers: { input: z.array(z.number()), run } };
+    const large = (state) => Buffer.alloc(2 ** 20, run(state) % 26 + 97).toString();
+    const store = (state) => void (state.text = large(state));
+    const commands = { any: run, large, store, numbers: { input: z.array(z.number()), run } };
     const v1 = { name: "test", initial: { count: 0 }, commands };
-    const options = { storage: memoryStorage(), timeoutMs: 120_000 };
+    const logger = { debug() {}, info() {}, warn() {}, error: console.error };
+    const options = { storage: memoryStorage(), timeoutMs: 120_000, logger };
     const member = await replicate({ ...v1, version: 2, previous: v1, ...options });
     const codeOf = (call) => call.then(() => "ok", ({ code }) => code);
     const many = async (input) => {
@@ -46,5 +49,23 @@ test.each(["await member.ready();", ""])(
     const output = await outputOf(`${start} return many(Array(1000).fill("x".repeat(1000)));`);
 
     expect(output).toBe("RAFT_ABORTED,RAFT_OVERLOADED ok");
+  },
+);
+
+test.each([
+  ["return", "large"],
+  ["store", "store"],
+])(
+  "1,000 calls that each %s 1 MiB succeed or have no effect, and small ones go on",
+  async (_, name) => {
+    const output = await outputOf(`
+    await member.ready();
+    const names = Array.from({ length: 2000 }, (_, n) => (n % 2 === 0 ? "${name}" : "any"));
+    const codes = await Promise.all(names.map((name) => codeOf(member.propose(name))));
+    const seen = new Set(codes.map((code, n) => names[n] + " " + code));
+    const successes = codes.filter((code) => code === "ok").length;
+    return [...seen, successes === (await member.read((state) => state.count))].join();`);
+
+    expect(output).toBe(`${name} ok,any ok,${name} RAFT_OVERLOADED,true ok`);
   },
 );
