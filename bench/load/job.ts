@@ -67,8 +67,8 @@ export const UNLIMITED_MS: number = 2 ** 31 - 1;
 /** A job of the section `snapshots`, which all members get at once. */
 export type LargeStateJob =
   | { readonly large: "fill"; readonly rows: number }
-  | { readonly large: "snapshots" }
-  | { readonly large: "comparison" };
+  | { readonly large: "snapshots" | "comparison" | "backup" }
+  | { readonly large: "copy"; readonly to: { readonly id: string; readonly address: string } };
 
 /** A job for the file of `--state-machine`. `watch` begins to measure stalls, and `report` ends that. */
 export type OwnStateJob =

@@ -46,6 +46,7 @@ export class EmbeddedSystem implements Replicated {
   readonly #folder = scratchFolder("bench-embedded");
   readonly #options: ClusterOptions;
   readonly #members = new Map<string, Child>();
+  #spare: Child | undefined;
 
   private constructor(name: Build["name"], options: ClusterOptions) {
     this.name = name;
@@ -74,8 +75,21 @@ export class EmbeddedSystem implements Replicated {
     return system;
   }
 
-  async #launch(id: string): Promise<Child> {
-    const options: MemberOptions = { ...this.#options, id, folder: join(this.#folder, id) };
+  /** Starts a process that waits to be added to the cluster. It gets no jobs. */
+  async startSpare(): Promise<MemberOptions["members"][number]> {
+    const spare = { id: "spare", address: `127.0.0.1:${await freeBasePort(1)}` };
+    this.#spare = await this.#launch(spare.id, [...this.#options.members, spare]);
+    this.#members.delete(spare.id);
+    return spare;
+  }
+
+  async #launch(id: string, members = this.#options.members): Promise<Child> {
+    const options: MemberOptions = {
+      ...this.#options,
+      members,
+      id,
+      folder: join(this.#folder, id),
+    };
     const [program = "", ...args] = options.command ?? [
       process.execPath,
       programPath("quorate/service-member.js"),
@@ -159,7 +173,7 @@ export class EmbeddedSystem implements Replicated {
   }
 
   async stop(): Promise<void> {
-    await Promise.all([...this.#members.values()].map((member) => member.kill()));
+    await Promise.all([...this.#members.values(), this.#spare].map(async (each) => each?.kill()));
     removeScratch(this.#folder);
   }
 }

@@ -1,4 +1,4 @@
-/** A member of the section `snapshots`: it has many rows, and reports its longest calls while all members save or compare them. */
+/** A member of the section `snapshots`: it has many rows, and reports its longest calls while the members save, compare or copy them. */
 
 import { subscribe } from "node:diagnostics_channel";
 import { monitorEventLoopDelay } from "node:perf_hooks";
@@ -29,8 +29,11 @@ const PAUSE_MS = 10;
 /** Maximum duration of a job in milliseconds. */
 const TIMEOUT_MS = 120_000;
 
-/** The callers need a few seconds for these entries. There are no comparisons after commands, so the periodic snapshot is the next one. */
+/** The callers need a few seconds for these entries. */
 const OPTIONS = { snapshot: { everyEntries: 1000 }, verifyEveryMs: 0, timeoutMs: TIMEOUT_MS };
+
+/** Number of jobs whose calls this member has measured. */
+let jobs = 0;
 
 function change(state: State, { rows = 0, finished = 0 }: Change): number {
   for (let left = rows, n = state.rows.size; left > 0; left -= 1, n += 1)
@@ -53,17 +56,24 @@ async function run(member: Member, job: LargeStateJob): Promise<LoadResult> {
   const { node, propose } = member;
   const result = { count: 0, elapsedMs: 0, latency: [], failed: 0 };
   await member.ready();
-  if (job.large === "snapshots") {
-    const taken = new Promise((resolve) => subscribe("quorate:snapshot", resolve));
-    return { ...result, longestMs: await longestDuring(member, taken, MEMBERS) };
-  }
-  if (job.large === "comparison") {
-    const compared = node.isLeader ? node.verify() : Promise.resolve();
-    return { ...result, longestMs: await longestDuring(member, compared, 2 * MEMBERS) };
-  }
+  if (job.large !== "fill")
+    return {
+      ...result,
+      longestMs: await longestDuring(member, workOf(node, job), (jobs += 1) * MEMBERS),
+    };
   for (let left = node.isLeader ? job.rows : 0; left > 0; left -= ROWS_PER_COMMAND)
     await propose("change", { rows: Math.min(left, ROWS_PER_COMMAND) });
   return result;
+}
+
+/** Each member saves a snapshot by itself. The leader does the other work. */
+async function workOf(node: Member["node"], job: LargeStateJob): Promise<void> {
+  if (job.large === "snapshots")
+    await new Promise((resolve) => subscribe("quorate:snapshot", resolve));
+  if (!node.isLeader) return;
+  if (job.large === "comparison") await node.verify();
+  if (job.large === "backup") for await (const _ of (await node.capture()).chunks);
+  if (job.large === "copy") await node.changeMembers({ add: [job.to] });
 }
 
 /** Makes commands and reads until `work` has ended on each member, which brings `State.finished` to `total`. */

@@ -85,7 +85,8 @@ test("inspect prints a draft and a view like the plain value, with its cycles", 
   ];
 
   expect(own.propose("change")).toEqual(change(plain));
-  expect([own.propose("print"), own.query(print)]).toEqual([print(plain), print(plain)]);
+  expect(own.propose("print")).toBe(print(plain));
+  expect(own.query(print)).toBe(`Proxy(${print(plain)})`);
 });
 
 test.each<[string, (state: Shelf) => unknown]>([
