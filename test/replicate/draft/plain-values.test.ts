@@ -70,8 +70,9 @@ describe.each([
   });
 });
 
+const print = (state: object) => inspect(state, { depth: null });
+
 test("inspect prints a draft and a view like the plain value, with its cycles", () => {
-  const print = (state: object) => inspect(state, { depth: null });
   const change = (state: Shelf) => {
     const all: unknown[] = [state, Object.create(null)];
     all.push(all, new Map([[1, all]]), new Set([state]));

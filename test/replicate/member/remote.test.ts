@@ -35,6 +35,10 @@ async function start(board: object = boardOf()) {
 
 const repeat = (_: object, count: number) => Array<string>(count).fill("x".repeat(2 ** 20));
 
+function refuse(_: object, size: number): never {
+  throw new Refusal("NO_SUCH_KEY", { known: new Set([1n, "x".repeat(size)]) });
+}
+
 describe("a remote read", () => {
   test("keeps each value of its query and its answer", async () => {
     const { client, settle } = await start();
@@ -52,10 +56,7 @@ describe("a remote read", () => {
   });
 
   test("has the refusal of its query as the cause, like a local one", async () => {
-    const query = (_: object, size: number) => {
-      throw new Refusal("NO_SUCH_KEY", { known: new Set([1n, "x".repeat(size)]) });
-    };
-    const { client, settle, at } = await start({ ...boardOf(), query });
+    const { client, settle, at } = await start({ ...boardOf(), query: refuse });
 
     const calls = [at(1).read(1 as never), client.read(1), client.watch(1).next()];
     for (const { reason: error } of (await settle(
