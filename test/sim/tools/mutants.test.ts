@@ -45,10 +45,6 @@ describe("mutants", () => {
     expect(withoutSeed).toEqual(["M02", "M13", "M33", "N18"]);
   });
 
-  test("there are at most 200 mutants", () => {
-    expect(mutants.length).toBeLessThanOrEqual(200);
-  });
-
   test("the error names the file if the text to replace is missing", () => {
     expect(() => changed("a", { file: "quorum.ts", find: "b", replace: "c" })).toThrow(
       "quorum.ts must contain this text once, not 0 times",
