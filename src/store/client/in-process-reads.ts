@@ -27,7 +27,7 @@ import type {
   Port,
   RunQuery,
 } from "../protocol/shared-memory.ts";
-import { withoutContext } from "../protocol/shared-memory.ts";
+import { withoutContext } from "../modules/protocol/empty-context.ts";
 import { MAX_ARGUMENTS, type CallOutcome } from "../modules/protocol/module-calls.ts";
 import { mayAnswer, RELEASE_KEY, type ReleaseRecord } from "../releases/protocol.ts";
 import {

@@ -44,6 +44,7 @@ import { describeFormat } from "./raise-format-version.ts";
 import { OwnRelease } from "../releases/member/own-release.ts";
 import { Rollout } from "../releases/member/rollout.ts";
 import { MigrationSteps } from "../releases/member/migration-steps.ts";
+import { prepareEmptyContext } from "../modules/protocol/empty-context.ts";
 
 /** Options for `kvStore`. */
 export interface StoreOptions extends ServerOptions {
@@ -99,6 +100,7 @@ export interface StoreParts extends StateMachineWithClients<unknown, never> {
  * ```
  */
 export function kvStore(options: StoreOptions = {}): StoreParts {
+  void prepareEmptyContext();
   return storeOfBuild(FORMAT_VERSION, options);
 }
 

@@ -26,6 +26,7 @@ import {
 import { askingTwice, withTimeAndRandom, wrapUuids } from "./replaced-globals.ts";
 import { resolvesWithin, TestClock, TestLoop } from "./test-clock.ts";
 import { MEMBERS, TestMembers } from "./test-members.ts";
+import { prepareEmptyContext } from "../modules/protocol/empty-context.ts";
 
 /** Options for `testCluster`. */
 export interface TestClusterOptions extends Pick<StoreOptions, "commandTimeoutMs"> {
@@ -110,6 +111,7 @@ const rules: Rules<keyof TestClusterOptions> = {
  */
 export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
   checkOptions(options, rules);
+  await prepareEmptyContext();
   const world = new World(options);
   await world.members.start();
   world.loop.wallTime = options.now?.getTime() ?? systemClock.wallTime();

@@ -9,7 +9,7 @@ import { rejection } from "../../../raft/errors.ts";
 import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { isObject } from "../../../raft/util/objects.ts";
-import { withoutContext } from "../../protocol/shared-memory.ts";
+import { withoutContext } from "../protocol/empty-context.ts";
 
 /**
  * Calls `run`, which calls `onDone` after each task. After `timeoutMs`, it may interrupt `run` and throw an error with the code
