@@ -7,6 +7,7 @@ import { Worker, type WorkerOptions } from "node:worker_threads";
 import { codeOf, isRaftError, messageOf, RaftError } from "../../raft/errors.ts";
 import type { Settings } from "./options.ts";
 import type { Service } from "./run-member.ts";
+import { loadFailures } from "./load-failures.ts";
 
 export type NewThread = (code: string, options: WorkerOptions) => Worker;
 
@@ -29,23 +30,18 @@ export async function avoidingPreloads(
   if (preloads.length === 0 || needPreloads.has(settings.modules))
     return serve(service, withAllFlags);
   let first: unknown;
-  let hasStarted = false;
-  const onInfo: Service["onInfo"] = (info) => {
-    hasStarted = true;
-    if (first !== undefined) needPreloads.add(settings.modules);
-    service.onInfo(info);
-  };
   try {
-    return await serve({ ...service, onInfo }, (code, options) => withFlags(others, code, options));
+    return await serve(service, (code, options) => withFlags(others, code, options));
   } catch (error) {
-    const mayNeedLoader =
-      isRaftError(error, "RAFT_INVALID_OPTION") || isRaftError(error, "RAFT_INTERNAL");
-    if (hasStarted || service.signal.aborted || !mayNeedLoader) throw error;
+    if (!loadFailures.has(error as object) || service.signal.aborted) throw error;
     first = error;
   }
-  await serve({ ...service, onInfo }, withAllFlags).catch((cause: unknown) => {
-    const isCrash = isRaftError(cause, "RAFT_INTERNAL");
-    if (hasStarted || !isCrash || messageOf(cause) === messageOf(first)) throw cause;
+  const onNamed = (id: string): void => {
+    needPreloads.add(settings.modules);
+    service.onNamed(id);
+  };
+  await serve({ ...service, onNamed }, withAllFlags).catch((cause: unknown) => {
+    if (!loadFailures.has(cause as object) || !isRaftError(cause, "RAFT_INTERNAL")) throw cause;
     const text = `${messageOf(first)}. A second attempt with the preloads of the process (${preloads.join(" ")}) has failed, too: ${messageOf(cause)}. A preload can check isMainThread of node:worker_threads`;
     throw new RaftError("RAFT_INVALID_OPTION", text, { cause });
   });
@@ -65,14 +61,22 @@ export function flagsOfProcess(): { preloads: string[]; others: string[] } {
 
 function withFlags(flags: string[], code: string, options: WorkerOptions): Worker {
   const { NODE_OPTIONS: _, ...env } = process.env;
+  // The value of a flag can be a word of its own.
+  const groups: string[][] = [];
+  for (const word of flags)
+    if (word.startsWith("-")) groups.push([word]);
+    else groups.at(-1)?.push(word);
+  return new Worker(code, { ...options, env, execArgv: groups.filter(isForThreads).flat() });
+}
+
+/** Returns whether a thread can have a flag. Node refuses those that apply to the whole process, such as `--max-old-space-size`. */
+function isForThreads(execArgv: string[]): boolean {
   try {
-    return new Worker(code, { ...options, env, execArgv: flags });
+    // Node checks the flags first, and then fails to copy the symbol. So no thread starts.
+    // oxlint-disable-next-line no-new -- The constructor always throws.
+    new Worker("", { eval: true, env: {}, execArgv, workerData: Symbol() });
   } catch (error) {
-    if (codeOf(error) !== "ERR_WORKER_INVALID_EXEC_ARGV") throw error;
-    // Node refuses the flags that apply to the whole process, such as `--max-old-space-size`. Only its message says which ones these are.
-    const refused = messageOf(error).split(/[:,] /);
-    const allowed = flags.filter((flag) => !refused.includes(flag));
-    if (allowed.length === flags.length) throw error;
-    return withFlags(allowed, code, options);
+    if (codeOf(error) === "ERR_WORKER_INVALID_EXEC_ARGV") return false;
   }
+  return true;
 }

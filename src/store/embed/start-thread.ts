@@ -15,6 +15,7 @@ import type { StoreMemberInfo } from "./member-info.ts";
 import type { Settings } from "./options.ts";
 import { flagsOfProcess, type NewThread } from "./preloads.ts";
 import type { Service } from "./run-member.ts";
+import { loadFailures } from "./load-failures.ts";
 
 export interface ThreadData {
   readonly quorateMember: Settings;
@@ -39,7 +40,12 @@ export type Report =
   | { readonly type: "log"; readonly level: keyof Logger; readonly text: string }
   | { readonly type: "named"; readonly id: string }
   | { readonly type: "info"; readonly info: StoreMemberInfo }
-  | { readonly type: "failed"; readonly code: RaftErrorCode; readonly text: string };
+  | {
+      readonly type: "failed";
+      readonly code: RaftErrorCode;
+      readonly text: string;
+      readonly isOfLoading: boolean;
+    };
 
 /** Maximum time in milliseconds for a member to stop. Then its thread is terminated, which is as safe as a crash. */
 const STOP_WITHIN_MS = 10_000;
@@ -77,24 +83,32 @@ export async function serveInThread(
   const order = (message: Order): void => port.postMessage(message, []);
   let failure: RaftError | undefined;
   let timer: Timer | undefined;
+  /** The member gets its name after the modules were loaded. */
+  let isNamed = false;
 
   const onReports = (reports: readonly Report[]): void => {
     order("read");
     for (const report of reports) {
       if (report.type === "log") service.logger[report.level](report.text);
-      else if (report.type === "named") service.onNamed(report.id);
-      else if (report.type === "info") service.onInfo(report.info);
-      else failure = new RaftError(report.code, report.text);
+      else if (report.type === "named") {
+        isNamed = true;
+        service.onNamed(report.id);
+      } else if (report.type === "info") service.onInfo(report.info);
+      else {
+        failure = new RaftError(report.code, report.text);
+        if (report.isOfLoading) loadFailures.add(failure);
+      }
     }
   };
   port.on("message", onReports);
+  let crash: RaftError | undefined;
   thread.on("error", (cause: unknown) => {
     const code = isRaftError(cause, "RAFT_INVALID_OPTION") ? cause.code : "RAFT_INTERNAL";
     const text =
       codeOf(cause) === "ERR_WORKER_OUT_OF_MEMORY"
         ? `has reached the limit of its heap: ${advice}`
         : `has crashed: ${messageOf(cause)}`;
-    failure ??= new RaftError(code, `the member's thread ${text}`, { cause });
+    crash ??= new RaftError(code, `the member's thread ${text}`, { cause });
   });
   const ignore = onAbort(service.signal, () => {
     order("stop");
@@ -115,8 +129,10 @@ export async function serveInThread(
   ignore();
   timer?.cancel();
   if (failure !== undefined) throw failure;
-  if (!service.signal.aborted)
-    throw new RaftError("RAFT_INTERNAL", `the member's thread has ended with code ${exitCode}`);
+  if (crash === undefined && service.signal.aborted) return;
+  crash ??= new RaftError("RAFT_INTERNAL", `the member's thread has ended with code ${exitCode}`);
+  if (!isNamed) loadFailures.add(crash);
+  throw crash;
 }
 
 function entryOfThread(): string {

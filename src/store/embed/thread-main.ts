@@ -8,6 +8,7 @@ import { skipJsonWarning } from "../../raft/util/logging.ts";
 import { watchHeap } from "./heap.ts";
 import { serve, type Renew } from "./run-member.ts";
 import type { Order, Report, ThreadData } from "./start-thread.ts";
+import { loadFailures } from "./load-failures.ts";
 
 /** Maximum numbers of log lines and of updates of the member info that wait until the service has read the last reports. The oldest are dropped. */
 const MAX_LINES = 1000;
@@ -69,7 +70,10 @@ try {
   await serve(settings, {
     signal: stopping.signal,
     logger,
-    onNamed: (id) => void lines.push({ type: "named", id }),
+    onNamed: (id) => {
+      lines.push({ type: "named", id });
+      send();
+    },
     onRenewable: (given) => (renew = given),
     onInfo: (info) => {
       hasStarted = true;
@@ -79,7 +83,8 @@ try {
   });
 } catch (error) {
   const code = isRaftError(error) ? error.code : "RAFT_INTERNAL";
-  updates.push({ type: "failed", code, text: messageOf(error) });
+  const isOfLoading = loadFailures.has(error as object);
+  updates.push({ type: "failed", code, text: messageOf(error), isOfLoading });
 }
 isUnread = false;
 send();

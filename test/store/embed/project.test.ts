@@ -212,6 +212,24 @@ describe("preloads", () => {
     expect(await run(files, ...flags, "main.js")).toBe("started");
   });
 
+  test("the thread does not start again with them if its code has loaded", async () => {
+    const project = {
+      ...files,
+      "twice.js": `
+        import { defineModule } from "quorate";
+        export const [first, second] = [defineModule("shop", {}), defineModule("shop", {})];`,
+      "main.js": `
+        import { embed } from "quorate";
+        let threads = 0;
+        process.on("worker", () => (threads += 1));
+        await embed({ modules: "twice.js" }).catch(({ code }) => console.log(code, threads));`,
+    };
+
+    const output = await run(project, "-r", "./loader.cjs", "main.js");
+
+    expect(output).toBe("RAFT_INVALID_OPTION 1");
+  });
+
   test("the thread runs them if the modules need a loader, and an error names them", async () => {
     const loader = ["--require", "./loader.cjs"];
 
