@@ -6,6 +6,7 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { LevelHost } from "../../tables/leveldb/level-host.ts";
 import type { InProcessReads } from "../client/in-process-reads.ts";
 import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
+import { IS_NODE } from "../../raft/util/platform.ts";
 
 /** The member's side of the channel to the client in the same process. */
 export interface OwnChannel {
@@ -33,8 +34,11 @@ export async function withOwnChannel(
 ): Promise<void> {
   const memory = new SharedArrayBuffer(BOARD_BYTES);
   const { port1, port2 } = new MessageChannel();
+  // Queries in the caller's thread need Node's promise hooks.
   const { store, queries } =
-    hasModules && queriesInCaller ? (await import("./query-host.ts")).queryHost(logger) : {};
+    hasModules && queriesInCaller && IS_NODE
+      ? (await import("./query-host.ts")).queryHost(logger)
+      : {};
   const orders = store && thread ? new MessageChannel() : undefined;
   if (orders !== undefined) store?.listen(orders.port1);
   let detach: (() => void) | undefined;

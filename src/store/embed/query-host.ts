@@ -1,18 +1,34 @@
-/** Lets a service run queries on the database of its member. Only a service with modules loads this file. */
+/**
+ * Lets a service run queries on the database of its member. Only a service with modules loads this file.
+ *
+ * A read can fail in a branch that its query has not awaited yet. Node takes that for an unhandled rejection, which ends the process. The
+ * promise of the branch is out of reach, and a listener for `unhandledRejection` does not help, because many services have one that exits.
+ * So for a short time, a promise hook marks the promises of such a query as handled. It touches no promise of the service.
+ */
 
+import { AsyncLocalStorage } from "node:async_hooks";
+import util from "node:util";
+import v8 from "node:v8";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
 import { fittedCache } from "../../raft/util/platform.ts";
 import { LevelHost } from "../../tables/leveldb/level-host.ts";
-import { errorsIn } from "../jobs/client/unhandled-rejections.ts";
 import { CallerQueries } from "../modules/member/caller-queries.ts";
+import { MAX_QUERY_MS } from "../modules/member/query-runner.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import type { MirrorLink, OwnQueries } from "../protocol/shared-memory.ts";
 
-/** The errors that the reads of queries have thrown in this thread, and the promises whose rejections no listener has got. */
-const ignored = new WeakSet<object>();
+/** Node 26.13 has this function, but `@types/node` 26.6 lacks it. */
+const { markPromiseAsHandled } = util as unknown as {
+  markPromiseAsHandled: (promise: Promise<unknown>) => void;
+};
+
+/** The run of a query to which the current code belongs. */
+const runs = new AsyncLocalStorage<{ hasFailedRead: boolean }>();
 let isLostTurn = false;
-let filter: unknown;
+/** Runs for `MAX_QUERY_MS` after the last failed read, because a branch can await other things before it rethrows the error. */
+let afterFailure: NodeJS.Timeout | undefined;
+let removeHook: (() => void) | undefined;
 
 /** Returns the host of the database for one start of the member, and a function that makes the queries on it. */
 export function queryHost(logger: Logger): {
@@ -21,38 +37,43 @@ export function queryHost(logger: Logger): {
 } {
   const store = new LevelHost();
   const bounds = { ...STORE_BOUNDS, cacheBytes: fittedCache(STORE_BOUNDS.cacheBytes) };
-  const parts = { store, logger, survivable, onLostTurn, bounds, clock: systemClock };
+  const parts = { store, logger, track, survivable, onLostTurn, bounds, clock: systemClock };
   return { store, queries: (link) => new CallerQueries(link, parts) };
 }
 
-/** Marks the error of a read, which can reach a branch of a query that is not awaited yet. */
+function track<Value>(run: () => Value): Value {
+  return runs.run({ hasFailedRead: false }, run);
+}
+
 function survivable(error: Error): Error {
-  ignored.add(error);
-  filterRejections();
+  const run = runs.getStore();
+  if (run !== undefined) run.hasFailedRead = true;
+  clearTimeout(afterFailure);
+  // oxlint-disable-next-line no-restricted-globals -- A timer of a `Clock` would keep the process alive.
+  afterFailure = setTimeout(() => {
+    afterFailure = undefined;
+    updateHook();
+  }, MAX_QUERY_MS).unref();
+  updateHook();
   return error;
 }
 
-/** Node reports the unhandled rejections of one callback of `setImmediate` before it calls the next one. */
 function onLostTurn(isRunning: boolean): void {
   isLostTurn = isRunning;
-  filterRejections();
+  updateHook();
 }
 
-/**
- * Hides the rejections of queries from all listeners. We cannot catch them, because a query's inner promises are out of reach. Our own listener
- * would not help either, because many services have one that ends the process.
- */
-function filterRejections(): void {
-  const emit = Reflect.get(process, "emit") as (...given: unknown[]) => boolean;
-  if (emit === filter) return;
-  filter = (...given: unknown[]): boolean => {
-    const [event, subject, promise] = given as [unknown, object, object | undefined];
-    if (event === "rejectionHandled" && ignored.has(subject)) return true;
-    const isOfQuery =
-      event === "unhandledRejection" &&
-      (isLostTurn || errorsIn(subject).some((each) => ignored.has(each as object)));
-    if (isOfQuery && promise !== undefined) ignored.add(promise);
-    return isOfQuery || emit.apply(process, given);
-  };
-  Reflect.set(process, "emit", filter);
+/** The hook slows down each promise of the thread, so it exists only while it is needed. */
+function updateHook(): void {
+  if (isLostTurn || afterFailure !== undefined) {
+    removeHook ??= v8.promiseHooks.onSettled(onSettled) as () => void;
+  } else {
+    removeHook?.();
+    removeHook = undefined;
+  }
+}
+
+function onSettled(promise: Promise<unknown>): void {
+  const run = runs.getStore();
+  if (run !== undefined && (run.hasFailedRead || isLostTurn)) markPromiseAsHandled(promise);
 }

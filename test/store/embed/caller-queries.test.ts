@@ -228,6 +228,7 @@ test.each(
       process.emit("uncaughtException", new Error(`Node would warn after ${cause}`));
     process.on("rejectionHandled", onHandled);
     onTestFinished(() => void process.off("rejectionHandled", onHandled));
+    const emit: unknown = Reflect.get(process, "emit");
     let hasRun = false;
     limiter.taken = 0;
     limiter.onTaken = async () => {
@@ -245,6 +246,7 @@ test.each(
     await expect.poll(() => limiter.taken).toBe(0);
     await setImmediate();
     expect(fatal).toEqual([]);
+    expect(Reflect.get(process, "emit")).toBe(emit);
     void Promise.reject(new Error("a bug of the service"));
     await expect.poll(() => fatal).toEqual(["a bug of the service"]);
   },

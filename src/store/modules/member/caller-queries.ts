@@ -63,7 +63,8 @@ interface Surroundings {
   readonly logger: Logger;
   /** Marks an error, so that it does not end the process as an unhandled rejection. */
   readonly survivable: (error: Error) => Error;
-  /** See `QueryRunner`. */
+  /** See `QueryRunner` for these two. */
+  readonly track?: <Value>(run: () => Value) => Value;
   readonly onLostTurn?: (isRunning: boolean) => void;
 }
 

@@ -34,7 +34,7 @@ import type { ReadRow } from "../protocol/rows.ts";
 import type { KeptIndexes } from "../../releases/member/kept-indexes.ts";
 
 /** Maximum duration of an `async` query in milliseconds. */
-const MAX_QUERY_MS = 5000;
+export const MAX_QUERY_MS = 5000;
 
 /**
  * Number of reads after which a query checks how long the event loop has been blocked. Short queries never check, so they are not blamed
@@ -84,6 +84,8 @@ interface Surroundings extends Pick<Runner, "clock" | "timeLimit" | "bounds"> {
    * The function marks an error, so that it does not end the process if a query has not awaited its promise yet.
    */
   readonly survivable?: (error: Error) => Error;
+  /** In a caller, wraps each run of a query, so that the run's promises can be told from those of the service. */
+  readonly track?: <Value>(run: () => Value) => Value;
   /** Called at the start and the end of the separate turn in which a caller continues a lost query; see `isLost`. */
   readonly onLostTurn?: ((isRunning: boolean) => void) | undefined;
 }
@@ -238,11 +240,12 @@ export class QueryRunner {
   }
 
   #turn(): void {
-    const { clock, logger, timeLimit } = this.#runner;
+    const { clock, logger, timeLimit, track } = this.#runner;
     const admitted = this.#async?.admit([...this.#waiting]) ?? [...this.#waiting];
     this.#isTurnDue = false;
     if (admitted.length === 0) return;
-    const run = (query: Query): OwnOutcome | Promise<OwnOutcome> => this.#run(query);
+    const run = (query: Query): OwnOutcome | Promise<OwnOutcome> =>
+      track === undefined ? this.#run(query) : track(() => this.#run(query));
     const { results, late } = timeLimit.runSome(
       admitted,
       run,
