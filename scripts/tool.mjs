@@ -4,7 +4,7 @@ import { spawn } from "node:child_process";
 
 /** The real instances get namespaces of their own, so they leave the host unchanged. */
 const ISOLATED = "unshare --net --mount node test/system/deployments";
-const NOT_ACCEPTANCE = "**/{large-values.test.ts,memory.test.ts,s3.test.ts,upgrade/**}";
+const NOT_ACCEPTANCE = "**/{large-values.*,memory.*,s3.*,upgrade/**}";
 /** TypeDoc does not accept TypeScript 7 yet. */
 const TYPEDOC = ["typedoc@0.28.20", "typedoc-plugin-missing-exports@4.1.4", "typescript@6.0.3"];
 
@@ -12,7 +12,7 @@ const TYPEDOC = ["typedoc@0.28.20", "typedoc-plugin-missing-exports@4.1.4", "typ
 const TOOLS = {
   acceptance: [
     "kills and pauses the processes of applications",
-    `node node_modules/vitest/vitest.mjs run --mode separate test/system/acceptance --exclude ${NOT_ACCEPTANCE}`,
+    `node node_modules/vitest/vitest.mjs run --maxWorkers 1 --testTimeout 300000 --reporter verbose --silent=false test/system/acceptance --exclude ${NOT_ACCEPTANCE}`,
   ],
   coverage: ["lists the parts of src that no seed runs", "node dist/sim/tools/coverage/main.js"],
   deployments: ["replaces all instances again and again", `${ISOLATED}/main.mjs`],

@@ -1,6 +1,6 @@
 /** Checks the structure of the source code: its layers, its purity, and that it has no cycles. */
 
-import { readdirSync, readFileSync } from "node:fs";
+import { globSync, readdirSync, readFileSync } from "node:fs";
 import { join, posix, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { describe, expect, test } from "vitest";
@@ -135,7 +135,7 @@ describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) =
     expect(wrong).toEqual([]);
   });
 
-  test("the table of folders allows all imports in the source code @slow", () => {
+  test("the table of folders allows all imports in the source code", () => {
     const isAllowed = (path: string, { target, isType }: Import): boolean => {
       if (folder === "sim" && target.startsWith("src/")) return true;
       const row = rows[rowOf(path)];
@@ -241,7 +241,7 @@ function unitsInCycles(sources: readonly Source[], unitOf: (path: string) => str
   return [...imports.keys()];
 }
 
-test("the source code has no import cycles @slow", () => {
+test("the source code has no import cycles", () => {
   expect(unitsInCycles(["src", "sim", "bench"].flatMap(sourcesIn), (path) => path)).toEqual([]);
 });
 
@@ -311,7 +311,9 @@ test("all tests that test/core/RULES.md names exist", () => {
   expect(rows).toHaveLength(33);
   const missing = rows.filter(
     ([, file = "", name = ""]) =>
-      !readFileSync(join(root, "test/core", `${file}.test.ts`), "utf8").includes(name),
+      !globSync(`test/core/${file}{,.slow}.test.ts`, { cwd: root }).some((path) =>
+        readFileSync(join(root, path), "utf8").includes(name),
+      ),
   );
   expect(missing.map(([row]) => row)).toEqual([]);
 });

@@ -298,7 +298,7 @@ test("a candidate requests votes from the other voters, not from learners", () =
   expect(a.sentOf("RequestVote").map(({ to }) => to)).toEqual(["b", "c", "d"]);
 });
 
-test("a follower that receives regular heartbeats never starts an election @slow", () => {
+test("a follower that receives regular heartbeats never starts an election", () => {
   const network = new Network().elect("a").advance(50 * ELECTION_MS);
   expect(network.server("a").role).toBe("leader");
   expect(new Set(network.all().map(({ state }) => state.currentTerm)).size).toBe(1);

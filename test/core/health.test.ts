@@ -115,7 +115,7 @@ describe("rule 104: a leader needs progress, not only responses", () => {
     expect([a.role, stalled(a)]).toEqual(["leader", []]);
   });
 
-  test("a leader stays as long as parts of a large entry arrive @slow", () => {
+  test("a leader stays as long as parts of a large entry arrive", () => {
     const network = new Network().elect("a");
     const a = network.server("a");
     // The empty appends wait behind the large one.

@@ -158,7 +158,7 @@ function compare(naive: NaiveLog, log: Log): void {
   expect(log.runs.every(({ term }, at) => term > (log.runs[at - 1]?.term ?? 0))).toBe(true);
 }
 
-test("the log equals the model after any sequence of appends, truncations, compactions, resets and shrinks @slow", async () => {
+test("the log equals the model after any sequence of appends, truncations, compactions, resets and shrinks", async () => {
   expect.hasAssertions();
   const place = fc.nat(30);
   const commands = [

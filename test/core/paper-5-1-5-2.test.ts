@@ -134,7 +134,7 @@ test("5.2: with split votes no candidate wins, and the next election in a higher
   expect(a.state).toMatchObject({ role: "leader", currentTerm: 2 });
 });
 
-test("5.2: randomized election timeouts resolve split votes quickly @slow", () => {
+test("5.2: randomized election timeouts resolve split votes quickly", () => {
   for (let seed = 1; seed <= 20; seed += 1) {
     const voters = "abcde";
     const servers = Object.fromEntries(

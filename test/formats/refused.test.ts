@@ -1,6 +1,6 @@
 /**
  * Tests that the data and the connections of the unpublished version 0.3.0 are refused. That version has written the files in `refused`.
- * Its member was killed, and the zeros at the end of its segments were cut off. `export.test.ts` imports its export.
+ * Its member was killed, and the zeros at the end of its segments were cut off. `export.slow.test.ts` imports its export.
  */
 
 import { cpSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";

@@ -4,6 +4,4 @@ import { randomInt } from "node:crypto";
 
 const { MODE, SEED } = process.env;
 
-export const seed: number = Number(
-  SEED ?? (["nightly", "seeded"].includes(MODE ?? "") ? randomInt(2 ** 31) : 1),
-);
+export const seed: number = Number(SEED ?? (MODE === "nightly" ? randomInt(2 ** 31) : 1));

@@ -48,7 +48,7 @@ const step = fc.oneof(
   fc.record({ type: fc.constantFrom("flush", "update", "update", "lost update") }),
 );
 
-test("a mirror shows the state at its last complete update, or says that it is outdated @slow", async () => {
+test("a mirror shows the state at its last complete update, or says that it is outdated", async () => {
   let answered = 0;
   const steps = fc.array(step, { minLength: 30, maxLength: 30 });
   const property = fc.property(steps, fc.constantFrom(1, 1000), async (all, maxBytes) => {

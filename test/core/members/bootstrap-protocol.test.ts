@@ -1,4 +1,4 @@
-/** The protocol that bootstraps a cluster. `test/sim/tools/bootstrap.test.ts` explores all its states. */
+/** The protocol that bootstraps a cluster. `test/sim/tools/bootstrap.slow.test.ts` explores all its states. */
 
 import { expect, test } from "vitest";
 import {

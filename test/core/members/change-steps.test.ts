@@ -71,7 +71,7 @@ test("rule 39: two quorums of consecutive configurations have a server in common
   }
 });
 
-test("rule 85: a change that is cancelled at any step ends with the old voters @slow", () => {
+test("rule 85: a change that is cancelled at any step ends with the old voters", () => {
   for (const [before, after] of PAIRS) {
     for (const step of stepsOf(before, after)) {
       if (step.change?.state !== "pending") continue;

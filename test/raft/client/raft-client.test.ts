@@ -423,7 +423,7 @@ function withDelay(cluster: FakeCluster, delayMs: number): ClientLink {
   };
 }
 
-test("a cluster with any state machine survives a crash of its leader, and applies each command once @slow", async () => {
+test("a cluster with any state machine survives a crash of its leader, and applies each command once", async () => {
   const cluster = await Cluster.start({
     policy: () => [5],
     node: (_, clock) => withClients(new Counter(), { clock }),

@@ -108,7 +108,7 @@ test.each([
   expect(refused(bytes)).toBe(true);
 });
 
-test("rule 71: encoded entries with any flipped bit are rejected @slow", async () => {
+test("rule 71: encoded entries with any flipped bit are rejected", async () => {
   await fc.assert(
     fc.property(fc.array(entry, { minLength: 1, maxLength: 2 }), fc.nat(), (list, at) => {
       const bytes = Buffer.from(encodeEntries(list));

@@ -45,7 +45,7 @@ test("the reader returns each value that msgpackr has encoded", async () => {
   await fc.assert(property, { numRuns: 300 });
 });
 
-test("the reader either refuses changed bytes, or returns the same as msgpackr @slow", async () => {
+test("the reader either refuses changed bytes, or returns the same as msgpackr", async () => {
   const code = fc.oneof(fc.nat(255), fc.integer({ min: 0xc0, max: 0xdf }));
   const edit = fc.tuple(fc.nat(), fc.nat(2), fc.array(code, { maxLength: 9 }));
   const property = fc.property(value, edit, (given, [at, removed, added]) => {

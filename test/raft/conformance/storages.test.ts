@@ -21,7 +21,7 @@ import { fixtureOf, NaiveStorage, type Disk } from "./naive-storage.ts";
 import { failedCases } from "./support.ts";
 
 function failuresOf(Implementation: new (disk: Disk) => Storage): Promise<readonly string[]> {
-  // `storage/conformance.test.ts` has the case with the largest sizes, which is slow.
+  // `storage/conformance.slow.test.ts` has the case with the largest sizes, which is slow.
   const cases = storageConformance(() => fixtureOf(Implementation));
   return failedCases(cases.filter(({ name }) => !name.includes("largest")));
 }

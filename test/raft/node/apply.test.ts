@@ -106,7 +106,7 @@ for (const how of [
   });
 }
 
-test("a query never runs during an asynchronous apply @slow", async () => {
+test("a query never runs during an asynchronous apply", async () => {
   const cluster = await Cluster.start({
     machine: (_, clock) => new Journal({ clock, applyMs: 7 }),
   });

@@ -117,7 +117,7 @@ test("a backup ends with an error if its member restores a newer state", async (
   await expect(steps.next()).rejects.toMatchObject({ code: "RAFT_ABORTED" });
 });
 
-test("a client receives a backup, and gets an error if the member stops before the end @slow", async () => {
+test("a client receives a backup, and gets an error if the member stops before the end", async () => {
   const { clock } = cluster;
   await write("a", "b");
   const link = cluster.network.clientLink("client");

@@ -201,6 +201,6 @@ async function runSteps(
   expect(stopped).toBe(1);
 }
 
-test("completion handlers and state machines can propose, read, wait and stop: each call gets one correct outcome @slow", async () => {
+test("completion handlers and state machines can propose, read, wait and stop: each call gets one correct outcome", async () => {
   await fc.assert(fc.property(conditions, steps, runSteps), { numRuns: 300 });
 });

@@ -252,7 +252,7 @@ async function failedStart(
   return { code, closed };
 }
 
-test("a start that fails closes what it has opened, and nothing else @slow", async () => {
+test("a start that fails closes what it has opened, and nothing else", async () => {
   const cluster = await Cluster.start();
   await cluster.leader();
   const { disk } = cluster.server("n1");
@@ -309,7 +309,7 @@ test("a member warns if its list lacks members of the cluster or has others", as
   await cluster.stop();
 });
 
-test("a member of another cluster at the address of a peer stops no node @slow", async () => {
+test("a member of another cluster at the address of a peer stops no node", async () => {
   const [cluster, other] = [await Cluster.start(), await Cluster.start({ seed: 2 })];
   for (const each of [cluster, other]) {
     await each.clock.settle((await each.leader()).propose(bytes("first")));
@@ -334,7 +334,7 @@ test("a member of another cluster at the address of a peer stops no node @slow",
   await cluster.stop();
 });
 
-test("a blank member that was started in another cluster by mistake can still bootstrap its own @slow", async () => {
+test("a blank member that was started in another cluster by mistake can still bootstrap its own", async () => {
   const cluster = await Cluster.start();
   await cluster.leader();
   cluster.crash("n3");

@@ -65,7 +65,7 @@ function sessionsOn(disk: StateDisk | undefined): readonly string[] {
 
 describe("the session of a client", () => {
   test.each(["shutDown", "crash"] as const)(
-    "a session outlasts a %s of all members @slow",
+    "a session outlasts a %s of all members",
     async (end) => {
       const { cluster, disks, write } = await start(3);
       await write(25);
@@ -121,7 +121,7 @@ describe("the session of a client", () => {
 });
 
 describe("a state that shows only flushed commands", () => {
-  test("the state is flushed for checks and backups at the same time, under load @slow", async () => {
+  test("the state is flushed for checks and backups at the same time, under load", async () => {
     const { cluster, clock } = await start(3);
     const leader = await cluster.leader();
     const writing = (async () => {

@@ -2,44 +2,13 @@
 
 import { getEventListeners } from "node:events";
 import { expect, test } from "vitest";
-import type { RaftError } from "../../../src/raft/errors.ts";
-import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
 import { Cluster, type JournalNode } from "../../support/cluster.ts";
 import { Journal } from "../../support/journal.ts";
 import { bytes, failureOf, watch, Wire, type Watched } from "./support/outcome.ts";
+import { OutcomeRecorder } from "./propose.support.ts";
 
 /** Without CheckQuorum a leader without connections stays leader, and accepts commands that are never committed. */
 const NO_CHECK_QUORUM = { tuning: { checkQuorum: false } } as const;
-
-/** Records the outcomes of each token. */
-class OutcomeRecorder implements CompletionHandler<number> {
-  readonly outcomes = new Map<number, string[]>();
-  readonly onOutcome: (token: number) => void;
-
-  constructor(onOutcome: (token: number) => void = () => undefined) {
-    this.onOutcome = onOutcome;
-  }
-
-  completed(token: number, index: number): void {
-    this.#add(token, `applied ${index}`);
-  }
-
-  failed(token: number, error: RaftError): void {
-    this.#add(token, `${error.outcome} ${error.code}`);
-  }
-
-  /** Returns the outcome of a token, which must have exactly one. */
-  of(token: number): string {
-    const outcomes = this.outcomes.get(token) ?? [];
-    if (outcomes.length !== 1) throw new Error(`${token} has ${outcomes.length} outcomes`);
-    return outcomes[0] ?? "";
-  }
-
-  #add(token: number, outcome: string): void {
-    this.outcomes.set(token, [...(this.outcomes.get(token) ?? []), outcome]);
-    this.onOutcome(token);
-  }
-}
 
 async function commit(cluster: Cluster, node: JournalNode, text: string): Promise<number> {
   const { index } = await cluster.clock.settle(node.propose(bytes(text)));
@@ -262,33 +231,6 @@ test("rule 60: stop rejects queued commands, and ends those in the log as unknow
   });
   store.releaseSyncs();
   await cluster.clock.settle(stopped);
-});
-
-test("a completion handler gets exactly one outcome for each token despite partitions and overload @slow", async () => {
-  for (let seed = 1; seed <= 10; seed += 1) {
-    const cluster = await Cluster.start({ seed, node: { tuning: { maxUncommittedBytes: 4000 } } });
-    const recorder = new OutcomeRecorder();
-    const accepted = new Map<number, string>();
-    for (let token = 0; token < 300; token += 1) {
-      const node = cluster.running[token % 3]?.node;
-      accepted.set(token, `t${token}`);
-      node?.submit(bytes(`t${token}`), recorder, token);
-      if (token % 4 === 0) await cluster.clock.advance(cluster.random() * 30);
-      if (token === 100) cluster.cutOff((await cluster.leader()).id);
-      if (token === 200) cluster.network.healAll();
-    }
-    await cluster.clock.until(() => recorder.outcomes.size === 300);
-    await cluster.clock.advance(5000);
-    const journal = new Set(await cluster.agreement());
-
-    const contradicted = [...accepted].filter(([token, command]) => {
-      const [outcome, detail] = recorder.of(token).split(" ");
-      if (outcome === "applied") return !journal.has(`${detail}:${command}`);
-      return outcome === "rejected" && [...journal].some((line) => line.endsWith(`:${command}`));
-    });
-    expect({ seed, contradicted }).toEqual({ seed, contradicted: [] });
-    await cluster.stop();
-  }
 });
 
 test("a completion handler can stop the node, and each call still gets one outcome", async () => {

@@ -1,4 +1,4 @@
-// The storages that `conformance.test.ts` kills. The query of this module's URL chooses one.
+// The storages that `conformance.slow.test.ts` kills. The query of this module's URL chooses one.
 
 import { Level } from "level";
 import { fileStorage, keyValueStorage, levelStorage } from "quorate/raft";

@@ -346,7 +346,7 @@ describe("the guard of a log storage", () => {
     }
   });
 
-  test("rule 71: a vote that was read after a kill is not lost unnoticed in a power failure @slow", async () => {
+  test("rule 71: a vote that was read after a kill is not lost unnoticed in a power failure", async () => {
     for (let seed = 1; seed <= 50; seed += 1) {
       disk = new FaultyDisk(seededRandom(seed));
       renew();
@@ -367,7 +367,7 @@ describe("the guard of a log storage", () => {
     }
   });
 
-  test("a kill and a power failure during the first saves of the guard do not damage it @slow", async () => {
+  test("a kill and a power failure during the first saves of the guard do not damage it", async () => {
     for (let seed = 1; seed <= 400; seed += 1) {
       disk = new FaultyDisk(seededRandom(seed));
       renew();

@@ -1,4 +1,4 @@
-// Starts a member with small files and prints its address. Run by few-files.test.ts in a process that may open few files:
+// Starts a member with small files and prints its address. Run by few-files.slow.test.ts in a process that may open few files:
 //   node few-files-process.mjs <folder>
 // Uses the bundles, as a service does.
 

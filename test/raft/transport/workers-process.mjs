@@ -1,4 +1,4 @@
-// Starts two workers of node:cluster that listen on the same port, and prints a line for each. Run by workers.test.ts:
+// Starts two workers of node:cluster that listen on the same port, and prints a line for each. Run by workers.slow.test.ts:
 //   node workers-process.mjs <port>
 // Uses the built code.
 

@@ -41,7 +41,7 @@ const key = fc.constantFrom(
   ..."a length $Map $$Map $Buffer $bigint $undefined $bare $sparse __proto__ $__proto__".split(" "),
 );
 
-test("every fit value survives a text, a copy and a snapshot @slow", async () => {
+test("every fit value survives a text, a copy and a snapshot", async () => {
   const kinds = {
     withMap: true,
     withSet: true,
@@ -109,7 +109,7 @@ test.each([
   expect(machine.read()).toEqual({ kept: 1 });
 });
 
-test("a snapshot keeps shared rows although it needs several maps to number them @slow", async () => {
+test("a snapshot keeps shared rows although it needs several maps to number them", async () => {
   const all = Array.from({ length: 530_000 }, () => ({}));
 
   const copy = await restored({ all, first: all[0], last: all.at(-1) });
@@ -117,7 +117,7 @@ test("a snapshot keeps shared rows although it needs several maps to number them
   expect([copy.first === copy.all[0], copy.last === copy.all.at(-1)]).toEqual([true, true]);
 });
 
-test("a snapshot and a comparison show the state at their start, whatever changes meanwhile @slow", async () => {
+test("a snapshot and a comparison show the state at their start, whatever changes meanwhile", async () => {
   const property = fc.asyncProperty(
     fc.array(command, { maxLength: 8 }),
     fc.nat(2100),

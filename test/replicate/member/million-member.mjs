@@ -1,4 +1,4 @@
-// A member of `million-rows.test.ts`: `million-member.mjs VERSION OPTIONS`. It writes all the time, and reports each acknowledged command.
+// A member of `million-rows.nightly.test.ts`: `million-member.mjs VERSION OPTIONS`. It writes all the time, and reports each acknowledged command.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { replicate } from "quorate/raft";

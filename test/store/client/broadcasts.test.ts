@@ -1,4 +1,4 @@
-/** Tests channels that are not durable under faults. `channels.test.ts` has what both kinds share. */
+/** Tests channels that are not durable under faults. `channels.slow.test.ts` has what both kinds share. */
 
 import { expect, onTestFinished, test } from "vitest";
 import { limitsReached } from "../../../src/raft/util/bounds.ts";

@@ -106,7 +106,7 @@ function plain(value: unknown): unknown {
   );
 }
 
-test("a command is decoded to the same value from a part of a larger array, unless it is cut or extended @slow", async () => {
+test("a command is decoded to the same value from a part of a larger array, unless it is cut or extended", async () => {
   const any = fc.oneof(command, fc.constantFrom(...examples.map(([example]) => example)));
   await fc.assert(
     fc.property(any, fc.nat(20), (given, offset) => {

@@ -1,4 +1,4 @@
-/** The module of `commands.test.ts`. */
+/** The module of `commands.separate.test.ts`. */
 
 import { defineModule, table } from "../../../dist/bundles/src/index.js";
 

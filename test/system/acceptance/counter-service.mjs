@@ -1,4 +1,4 @@
-/** An instance for `commands.test.ts`. */
+/** An instance for `commands.separate.test.ts`. */
 
 import { embed } from "../../../dist/bundles/src/index.js";
 

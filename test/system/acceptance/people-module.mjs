@@ -1,4 +1,4 @@
-/** The module of `indexes.test.ts`. Release 1 has no indexes, release 2 has three, and release 3 no longer has one of them. */
+/** The module of `indexes.separate.test.ts`. Release 1 has no indexes, release 2 has three, and release 3 no longer has one of them. */
 
 import { defineModule, table } from "../../../dist/bundles/src/index.js";
 

@@ -1,4 +1,4 @@
-/** An instance for `indexes.test.ts`. It answers each message of its parent with a lease read of the unique index. */
+/** An instance for `indexes.separate.test.ts`. It answers each message of its parent with a lease read of the unique index. */
 
 import { embed } from "../../../dist/bundles/src/index.js";
 import { people } from "./people-module.mjs";

@@ -321,7 +321,7 @@ describe("a new cluster", () => {
     await old.stop();
   });
 
-  test("redpanda#15153: new members do not elect each other while the only member of a recovered cluster is slow @slow", async () => {
+  test("redpanda#15153: new members do not elect each other while the only member of a recovered cluster is slow", async () => {
     const { disk, commands } = await recovered(1000);
     const wire = new Wire();
     const cluster = Cluster.prepare({ policy: wire.policy });

@@ -46,7 +46,7 @@ test("rule 87: a configuration without a member does not prove that the member w
   expect(turn(9000, before, after)).toBeUndefined();
 });
 
-test("rules 87 and 90: a new member does not stop if it only has the log up to the cancellation of its first addition @slow", async () => {
+test("rules 87 and 90: a new member does not stop if it only has the log up to the cancellation of its first addition", async () => {
   const wire = new Wire();
   const cluster = await Cluster.start({
     policy: wire.policy,

@@ -1,4 +1,4 @@
-// Runs a cluster whose log is many times larger than the memory of this process. large-log.test.ts starts it:
+// Runs a cluster whose log is many times larger than the memory of this process. large-log.nightly.test.ts starts it:
 //   node --max-old-space-size=64 large-log-process.mjs <log|snapshot> <folder> <MiB>
 // Two of three members fill the log while the third is stopped. Uses the built code and real disks.
 

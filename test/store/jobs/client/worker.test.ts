@@ -76,7 +76,7 @@ test("a worker whose event loop was blocked for longer than the TTL does not fin
   expect(await world.counts()).toEqual({ finished: 2 });
 });
 
-test("a healthy worker runs a job for an hour, and only once (pg-boss#238) @slow", async () => {
+test("a healthy worker runs a job for an hour, and only once (pg-boss#238)", async () => {
   const { clock, members, events } = start();
   world.work((job) => new Promise((resolve) => clock.setTimer(3_600_000, () => resolve(job.id))));
   world.work(() => "other");

@@ -29,7 +29,7 @@ async function addJobs(store: QueueStore): Promise<void> {
 test.each([
   ["a", ["b", "none"]],
   [undefined, ["a", "b"]],
-])("1,000 dead letters of the group %s stop only this group @slow", async (group, others) => {
+])("1,000 dead letters of the group %s stop only this group", async (group, others) => {
   const store = new QueueStore();
   await addLetters(store, group, 1_000);
 

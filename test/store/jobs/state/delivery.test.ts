@@ -200,7 +200,7 @@ test("a query for dead letters waits for the next one, and can be continued", as
   expect(await store.query({ ...query, after: 1 })).toMatchObject({ position: 2, letters: [] });
 });
 
-test("a finished job that is not kept any more leaves only a counter (bull#840) @slow", async () => {
+test("a finished job that is not kept any more leaves only a counter (bull#840)", async () => {
   const store = new QueueStore();
   const worker = await store.worker();
   await store.configure({ keepJobs: 0 });
@@ -217,7 +217,7 @@ test("a finished job that is not kept any more leaves only a counter (bull#840) 
   expect(await sizeAfter(1_000)).toBeLessThan(size + 50);
 });
 
-test("jobs that are forgotten before the next flush of a state on disk leave nothing to write (bull#840) @slow", async () => {
+test("jobs that are forgotten before the next flush of a state on disk leave nothing to write (bull#840)", async () => {
   const { store, durable } = await storeOnDisk();
   const worker = await store.worker();
   await store.configure({ keepJobs: 0 });

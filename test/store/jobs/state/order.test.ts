@@ -141,7 +141,7 @@ test("a queue begins with 8 jobs again after ten failures in a row", async () =>
   expect(await store.running(worker)).toHaveLength(8);
 });
 
-test("jobs that failed together return at different times, after half of the back-off at the earliest (rails PR #31872) @slow", async () => {
+test("jobs that failed together return at different times, after half of the back-off at the earliest (rails PR #31872)", async () => {
   const store = new QueueStore();
   await store.configure({ maxRunning: 10_000, baseMs: 10_000, maxMs: 15_000 });
   const worker = await store.worker({ concurrency: 1_000 });

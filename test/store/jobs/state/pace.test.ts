@@ -124,7 +124,7 @@ test.each([-1, Number.NaN, Infinity, "2"])(
   },
 );
 
-test("no window has more than max starts, a job does not wait much longer, and the state stays small @slow", async () => {
+test("no window has more than max starts, a job does not wait much longer, and the state stays small", async () => {
   const limits = fc.record({
     max: fc.integer({ min: 1, max: 150 }),
     perMs: fc.constantFrom(1, 33, 1_000, 60_000, 86_400_000),

@@ -42,7 +42,7 @@ async function recordsOfIds({ store }: Given): Promise<string> {
   return /used-id[\w-]*/.exec(String(Buffer.concat(chunks)))?.[0] ?? "none";
 }
 
-test("an id protects although 10,500 jobs have followed within seconds @slow", async () => {
+test("an id protects although 10,500 jobs have followed within seconds", async () => {
   const given = await start();
   const { store } = given;
   await store.enqueue("order-7");

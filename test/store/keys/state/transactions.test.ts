@@ -1,4 +1,4 @@
-/** Tests of transactions. `machine.test.ts` also compares them with a naive store. */
+/** Tests of transactions. `machine.slow.test.ts` also compares them with a naive store. */
 
 import { expect, test } from "vitest";
 import type { StoreResult } from "../../../../src/store/protocol/commands.ts";

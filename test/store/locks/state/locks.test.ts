@@ -205,7 +205,7 @@ test("the list of locks has holders and waiting requests with their processes an
   expect(await store.locks.list({ limit: 10 })).toHaveLength(2);
 });
 
-test("a lock has at most 10,000 waiting requests, and each step touches few records @slow", async () => {
+test("a lock has at most 10,000 waiting requests, and each step touches few records", async () => {
   const counted = countingTables();
   const store = new Coordination(counted.tables);
   const requests: RequestId[] = [];
@@ -230,7 +230,7 @@ test("a lock has at most 10,000 waiting requests, and each step touches few reco
   expect(store.locks.state(at(2))).toEqual(WAITING);
 });
 
-test("a client that leaks locks is refused further ones, and loses them all with its lease @slow", async () => {
+test("a client that leaks locks is refused further ones, and loses them all with its lease", async () => {
   const [store, a, b] = await start();
   for (let request = 1; request <= STORE_BOUNDS.leaseReferences; request += 1)
     await store.acquire({ name: `l${request}`, lease: a.lease, request });

@@ -175,7 +175,7 @@ describe("the state again", () => {
     expect(short(await nextOf(world, events))).toEqual(["changes", 4, "c=1"]);
   });
 
-  test("a watch delivers the state again if the changes of one log index have more than 8 MiB @slow", async () => {
+  test("a watch delivers the state again if the changes of one log index have more than 8 MiB", async () => {
     const world = setUp({}, { watchHistoryBytes: 2 ** 24 });
     const { clock, client } = world;
     const value = "x".repeat(1024 * 1024 - 1);
@@ -263,7 +263,7 @@ describe("other members", () => {
 });
 
 describe("the end of a watch", () => {
-  test("a new watch delivers its state at once, although 1,000 others have just ended @slow", async () => {
+  test("a new watch delivers its state at once, although 1,000 others have just ended", async () => {
     const world = setUp();
     const { clock, client } = world;
     const others = Array.from({ length: 1000 }, (_, n) => client.watch({ key: `other ${n}` }));
