@@ -30,7 +30,7 @@ export class EventEmitter {
 export const process = Object.assign(new EventEmitter(), { env: {}, versions: { node: "" } });
 addEventListener("unhandledrejection", ({ reason }) => process.emit("unhandledRejection", reason));
 // This has no effect if the browser has the symbol.
-Reflect.set(Symbol, "asyncDispose", Symbol("asyncDispose"));
+for (const name of ["dispose", "asyncDispose"]) Reflect.set(Symbol, name, Symbol(name));
 
 const turns: (() => void)[] = [];
 const shared = new globalThis.MessageChannel();

@@ -123,12 +123,11 @@ export async function serveHttp(client: Client, options: HttpServerOptions): Pro
       if (changes.token !== undefined) front.setToken(changes.token);
     },
     async close() {
-      const limit = new Scope(systemClock);
+      using limit = new Scope(systemClock);
       server.close(() => limit.end());
       await front.close();
       strangers.clear();
       await limit.endAfter(LAST_ANSWERS_MS).ended();
-      limit.dispose();
       server.closeAllConnections();
     },
   };

@@ -211,12 +211,8 @@ export class Recovery {
     const { clock, timeoutMs } = this.#leases.settings;
     this.#scope.signal.throwIfAborted();
     const late = () => new RaftError("RAFT_TIMEOUT", `no answer within ${timeoutMs} ms`);
-    const scope = new Scope(clock, this.#scope.signal).endAfter(timeoutMs, late);
-    try {
-      return await scope.race(Promise.resolve(call(scope.signal)));
-    } finally {
-      scope.dispose();
-    }
+    using scope = new Scope(clock, this.#scope.signal).endAfter(timeoutMs, late);
+    return await scope.race(Promise.resolve(call(scope.signal)));
   }
 
   #fail(subject: Subject, text: string, error: unknown): void {

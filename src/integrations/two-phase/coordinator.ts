@@ -233,7 +233,7 @@ class Coordinator {
   ): Promise<Value> {
     const { settings, closing } = this.#shared.leases;
     const limits = { signal: this.#signal, timeoutMs: this.#restMs(1) };
-    const scope = callScope(settings.clock, limits, () => {
+    using scope = callScope(settings.clock, limits, () => {
       const waiting = this.#preparing.size > 0 ? this.#stillPreparing() : "its function still runs";
       return `the transaction has not been prepared within ${this.#timeoutMs} ms: ${waiting}`;
     }).endWith(closing);
@@ -254,7 +254,6 @@ class Coordinator {
       throw error;
     } finally {
       this.#writes.end();
-      scope.dispose();
     }
   }
 
@@ -361,14 +360,13 @@ class Coordinator {
       .discard(begun, { timeoutMs: MIN_STEP_MS })
       .catch((error: unknown) => this.#report(begun.id, undefined, "delete the record", error));
     // A participant that was interrupted may still report that it has committed.
-    const timeout = new Scope(this.#shared.leases.settings.clock).endAfter(MIN_STEP_MS);
+    using timeout = new Scope(this.#shared.leases.settings.clock).endAfter(MIN_STEP_MS);
     const answered = Promise.race([Promise.all(this.#answers), timeout.ended()]);
     await Promise.all([
       discarding,
       answered,
       this.#endParticipants("abort", begun.id, MIN_STEP_MS),
     ]);
-    timeout.dispose();
     for (const name of this.#working)
       this.#recordDoubt(name, `it has not answered after its signal (${cause.message})`, cause);
   }
@@ -391,7 +389,7 @@ class Coordinator {
   ): Promise<string[]> {
     const { settings, closing } = this.#shared.leases;
     const late = () => new RaftError("RAFT_TIMEOUT", `no answer within ${timeoutMs} ms`);
-    const scope = new Scope(settings.clock, closing).endAfter(timeoutMs, late);
+    using scope = new Scope(settings.clock, closing).endAfter(timeoutMs, late);
     const confirmed: string[] = [];
     await Promise.all(
       [...this.#used].map(async ([name, participant]) => {
@@ -403,7 +401,6 @@ class Coordinator {
         }
       }),
     );
-    scope.dispose();
     return confirmed;
   }
 

@@ -217,7 +217,7 @@ async function withConnection<Connection extends PostgresConnection, Value>(
   signal: AbortSignal | undefined,
   use: (db: Connection) => Promise<Value>,
 ): Promise<Value> {
-  const scope = new Scope(systemClock, signal);
+  using scope = new Scope(systemClock, signal);
   // The pool does not listen while a connection is in use, and an event without a listener would end the process.
   const onError = (error: Error): void => scope.end(error);
   // A request to the pool cannot be cancelled, so it keeps its permit even after the scope has ended.
@@ -236,11 +236,7 @@ async function withConnection<Connection extends PostgresConnection, Value>(
       db.off("error", onError);
     }
   };
-  try {
-    return await scope.race(permits.run(scope, borrow));
-  } finally {
-    scope.dispose();
-  }
+  return await scope.race(permits.run(scope, borrow));
 }
 
 /** Limits the number of tasks that run at the same time. The others wait in the order of their arrival. */

@@ -347,7 +347,7 @@ export class Bootstrapper implements Part {
     const problems: string[] = [];
     let found: PeerIdentity | undefined;
     for (const target of join) {
-      const deadline = new Scope(clock, this.#ended.signal).endAfter(2 * raft.electionTimeoutMs);
+      using deadline = new Scope(clock, this.#ended.signal).endAfter(2 * raft.electionTimeoutMs);
       try {
         const peer = await transport.identify(target, deadline.signal);
         const mismatch = otherStateMachine({ name, address, stateMachine: stateMachineName }, peer);
@@ -361,8 +361,6 @@ export class Bootstrapper implements Part {
         else found ??= peer;
       } catch (error) {
         problems.push(`${target} cannot be asked for its cluster: ${privateError(error)}`);
-      } finally {
-        deadline.dispose();
       }
     }
     return found === undefined
@@ -436,9 +434,8 @@ export class Search implements Part {
 
   async #ask(address: string, state: Readonly<RaftState>): Promise<void> {
     const { clock, raft, transport } = this.#settings;
-    const deadline = new Scope(clock).endAfter(ANSWER_WITHIN * raft.electionTimeoutMs);
+    using deadline = new Scope(clock).endAfter(ANSWER_WITHIN * raft.electionTimeoutMs);
     const peer = await transport.identify(address, deadline.signal).catch(() => undefined);
-    deadline.dispose();
     const self = introductionOf(state, this.#settings);
     if (peer?.clusterUid !== self.clusterUid || refusalOf(state, self, peer) !== undefined) return;
     this.#node.onPeer(peer);

@@ -47,11 +47,10 @@ export class NewAddresses implements Part {
   /** Never rejects. */
   async #try(member: Member): Promise<void> {
     const { clock, raft, transport } = this.#settings;
-    const deadline = new Scope(clock).endAfter(ANSWER_WITHIN * raft.electionTimeoutMs);
+    using deadline = new Scope(clock).endAfter(ANSWER_WITHIN * raft.electionTimeoutMs);
     const peer = await transport
       .identify(member.address, deadline.signal, true)
       .catch(() => undefined);
-    deadline.dispose();
     if (peer?.nodeId === member.id) this.#node.members.onReached(member);
   }
 }

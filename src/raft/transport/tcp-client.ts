@@ -137,15 +137,13 @@ async function hostsOf(
   const host = addressFrom(address)?.host;
   if (host === undefined || isIP(host) !== 0) return [];
   const late = (): Error => new Error(`${host} has no address after ${HANDSHAKE_TIMEOUT_MS} ms`);
-  const scope = new Scope(clock, signal).endAfter(HANDSHAKE_TIMEOUT_MS, late);
+  using scope = new Scope(clock, signal).endAfter(HANDSHAKE_TIMEOUT_MS, late);
   try {
     return rotated(await scope.race(addressesOf(host, clock)));
   } catch (cause) {
     signal.throwIfAborted();
     const text = `cannot connect to ${address}: ${messageOf(cause)}`;
     throw new RaftError("RAFT_CONNECTION_LOST", text, { cause });
-  } finally {
-    scope.dispose();
   }
 }
 

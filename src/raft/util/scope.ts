@@ -9,7 +9,8 @@ interface Timers {
 }
 
 /**
- * The lifetime of some work. It ends when a parent ends, its time limit passes, or `end` is called. Call `dispose` when the work is done.
+ * The lifetime of some work. It ends when a parent ends, its time limit passes, or `end` is called. Declare it with `using`, or call
+ * `dispose` when the work is done. Hot paths call `dispose`, because `using` takes 100 ns longer.
  *
  * Node creates a controller's signal on first access, which costs more than the rest of a scope. So `hasEnded`, `race` and child scopes
  * avoid accessing the signal.
@@ -102,6 +103,11 @@ export class Scope {
     this.#timer?.cancel();
     this.#limit = undefined;
     for (const detach of this.#detach.splice(0)) detach();
+  }
+
+  /** @internal */
+  [Symbol.dispose](): void {
+    this.dispose();
   }
 
   /** Calls `callback` when the scope ends. The returned function removes the callback. */

@@ -44,7 +44,7 @@ export async function serve(
   const path = `/${randomUUID()}`;
   const server = await HealthServer.listen("127.0.0.1:0", path);
   const health = `http://127.0.0.1:${server.port}${path}`;
-  const running = new Scope(systemClock, signal);
+  using running = new Scope(systemClock, signal);
   let endInfo: (() => Promise<void>) | undefined;
   const onStarted = (member: ObservedNode, code: Partial<StoreMemberInfo>): void => {
     endInfo = keepMemberInfo(member, settings, logger, (common) => {
@@ -68,7 +68,6 @@ export async function serve(
     );
   } finally {
     running.end();
-    running.dispose();
     server.close();
     await endInfo?.();
   }

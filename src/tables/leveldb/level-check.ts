@@ -46,7 +46,7 @@ export async function checkTableFile(
   isIntact: RecordCheck,
   pace?: Pace,
 ): Promise<void> {
-  const file = await open(path);
+  await using file = await open(path);
   try {
     const { size: fileBytes } = await file.stat();
     let [window, from, to]: [Buffer, number, number] = [Buffer.allocUnsafeSlow(READ_BYTES), 0, 0];
@@ -70,8 +70,6 @@ export async function checkTableFile(
       blocks.check(await blockAt(place), isIntact);
   } catch (error) {
     throw error instanceof RangeError ? new DamagedFile(path, error) : error;
-  } finally {
-    await file.close();
   }
 }
 

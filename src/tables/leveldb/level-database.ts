@@ -375,13 +375,11 @@ export function isLog(name: string): boolean {
 }
 
 async function checkFile(path: string, readsAll: boolean): Promise<void> {
-  const file = await open(path);
+  await using file = await open(path);
   try {
     if (readsAll) await readToEnd(file);
   } catch (error) {
     throw storageFailure(error, `cannot read ${path}`);
-  } finally {
-    await file.close();
   }
 }
 

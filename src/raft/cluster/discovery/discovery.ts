@@ -297,13 +297,12 @@ export class Discovery implements Part {
 
   async #leave(): Promise<void> {
     const leaving = (this.#leaving = new Leaving(this.#settings));
-    const waiting = new Scope(this.#settings.clock, this.#running);
+    using waiting = new Scope(this.#settings.clock, this.#running);
     this.#report();
     void this.#searchWhile(waiting, leaving);
     while (this.#isListed && !waiting.hasEnded && !leaving.mayStop(this.#state))
       await this.#pause();
     waiting.end();
-    waiting.dispose();
   }
 
   /** Looks for instances that stay, and for silent addresses at which no instance has left. */
@@ -488,12 +487,8 @@ export class Discovery implements Part {
   ): Promise<Value> {
     const limitMs = within * this.#settings.raft.electionTimeoutMs;
     const late = (): Error => new Error(`there is no answer after ${limitMs} ms`);
-    const scope = new Scope(this.#settings.clock, this.#running).endAfter(limitMs, late);
-    try {
-      return await scope.race(call(scope.signal));
-    } finally {
-      scope.dispose();
-    }
+    using scope = new Scope(this.#settings.clock, this.#running).endAfter(limitMs, late);
+    return await scope.race(call(scope.signal));
   }
 
   #pause(): Promise<void> {

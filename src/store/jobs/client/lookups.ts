@@ -192,17 +192,13 @@ export class JobLookups {
     const { calls } = this.#leases;
     const name = `the job ${format(id)} of the queue ${format(this.#queue)}`;
     const query = { type: "job", queue: this.#queue, id } as const;
-    const scope = this.#leases.scopeOf(options, `${name} has not ended`);
+    using scope = this.#leases.scopeOf(options, `${name} has not ended`);
     const { signal } = scope;
-    try {
-      const { answer, timeline } = await scope.race(calls.wait(query, { signal }, undefined));
-      const { job, since } = answer;
-      if (since === undefined) return resultOf(name, job);
-      const ended = calls.wait({ ...query, since }, { signal }, timeline);
-      return resultOf(name, (await scope.race(ended)).answer.job);
-    } finally {
-      scope.dispose();
-    }
+    const { answer, timeline } = await scope.race(calls.wait(query, { signal }, undefined));
+    const { job, since } = answer;
+    if (since === undefined) return resultOf(name, job);
+    const ended = calls.wait({ ...query, since }, { signal }, timeline);
+    return resultOf(name, (await scope.race(ended)).answer.job);
   }
 }
 

@@ -105,13 +105,9 @@ export class ClientLeases {
     signal: AbortSignal | undefined,
     work: (scope: Scope) => Promise<boolean>,
   ): Promise<void> {
-    const scope = this.scopeOf({ signal });
-    try {
-      const once = () => this.calls.tracing.detach(() => work(scope));
-      while (!scope.hasEnded && !(await once())) await scope.sleep(RETRY_MS);
-    } finally {
-      scope.dispose();
-    }
+    using scope = this.scopeOf({ signal });
+    const once = () => this.calls.tracing.detach(() => work(scope));
+    while (!scope.hasEnded && !(await once())) await scope.sleep(RETRY_MS);
   }
 
   /**
@@ -136,21 +132,17 @@ export class ClientLeases {
     if (this.#own?.isReusable() === true) return this.#own;
     const { clock, timeoutMs } = this.settings;
     const deadline = clock.now() + timeoutMs;
-    const limit = new Scope(clock, scope);
-    try {
-      for (;;) {
-        try {
-          return await limit.race((this.#opening ??= this.#open()));
-        } catch (error) {
-          // An earlier call may have started the request. Then this call can still have time.
-          if (limit.hasEnded || !isRaftError(error, "RAFT_TIMEOUT")) throw error;
-          if (scope.timeoutMs !== undefined) continue;
-          if (clock.now() >= deadline) throw error;
-          limit.endAfter(deadline - clock.now(), () => error);
-        }
+    using limit = new Scope(clock, scope);
+    for (;;) {
+      try {
+        return await limit.race((this.#opening ??= this.#open()));
+      } catch (error) {
+        // An earlier call may have started the request. Then this call can still have time.
+        if (limit.hasEnded || !isRaftError(error, "RAFT_TIMEOUT")) throw error;
+        if (scope.timeoutMs !== undefined) continue;
+        if (clock.now() >= deadline) throw error;
+        limit.endAfter(deadline - clock.now(), () => error);
       }
-    } finally {
-      limit.dispose();
     }
   }
 

@@ -53,7 +53,7 @@ export async function register(
   const key = `${prefixOf(service, address)}${address}`;
   const { timeoutMs } = leases.settings;
   const registration = new OwnRegistration(leases, key, load);
-  const limit = leases.scopeOf({ timeoutMs }, `did not register ${address}`);
+  using limit = leases.scopeOf({ timeoutMs }, `did not register ${address}`);
   try {
     // The registration ignores errors and tries again. This call reports them to the caller.
     await leases.own(limit);
@@ -62,8 +62,6 @@ export async function register(
   } catch (error) {
     void registration.release();
     throw error;
-  } finally {
-    limit.dispose();
   }
 }
 

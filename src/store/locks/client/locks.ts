@@ -201,7 +201,7 @@ export class LockRequests {
     options: CallOptions,
   ): Promise<LockHandle | undefined> {
     const problem = `did not get the lock ${format(lock.name)}`;
-    const limit = this.#leases.scopeOf(options, problem);
+    using limit = this.#leases.scopeOf(options, problem);
     try {
       // `tryAcquire` must not fail because this client's own release is still in flight. A waiting call gets the lock after it anyway.
       if (!wait) await limit.race(this.#released(lock.name));
@@ -214,8 +214,6 @@ export class LockRequests {
       throw rejection("RAFT_OWNERSHIP_LOST", `${text} ${MAX_ATTEMPTS} times`);
     } catch (error) {
       throw withoutEffect(limit.hasEnded ? limit.signal.reason : error);
-    } finally {
-      limit.dispose();
     }
   }
 

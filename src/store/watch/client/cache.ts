@@ -96,14 +96,12 @@ export class Cache<Value = PlainValue> implements ReadonlyMap<string, Value>, Di
     const { signal, timeoutMs = this.#calls.settings.timeoutMs } = options;
     const problem = (ms: number): string =>
       `the cache did not reach log index ${index} within ${ms} ms`;
-    const limit = callScope(clock, { signal, timeoutMs }, problem);
+    using limit = callScope(clock, { signal, timeoutMs }, problem);
     limit.endWith(this.#ending.signal, () => rejection("RAFT_STOPPED", "the cache is closed"));
     try {
       await this.#waitFor(index, limit.signal);
     } catch (error) {
       throw limit.signal.aborted ? limit.signal.reason : error;
-    } finally {
-      limit.dispose();
     }
   }
 

@@ -116,23 +116,22 @@ function withChecked(
 async function bootstrapAt(name: string, flags: ClientFlags, read?: ReadBackup): Promise<void> {
   const { credentials, timeoutMs } = clientSettings({ timeout: BOOTSTRAP_TIMEOUT_MS, ...flags });
   const [address = ""] = addresses("the address", name);
-  const client = MemberClient.connect(address, { link: new TcpClientLink(credentials), timeoutMs });
-  try {
-    const members = await whenStarted(async () => {
-      const state = await read?.();
-      const backup = state && { ...state, chunks: withProgress(state.chunks, "sent") };
-      const bootstrapping = client.bootstrap({ backup });
-      return await (backup
-        ? withSignsOfLife(bootstrapping, () => progressAt(client))
-        : bootstrapping);
-    }, timeoutMs);
-    const rows = members.map((member) => [member.id, member.address]);
-    const table = tableWithHeadings(["INSTANCE", "ADDRESS"], rows);
-    const text = `${table}\n\nBootstrapped a cluster of ${members.length} instances${read === undefined ? "" : " from the backup"}. From now on, it adds and replaces members by itself.`;
-    print(flags.json ? JSON.stringify({ members }) : text);
-  } finally {
-    await client.close();
-  }
+  await using client = MemberClient.connect(address, {
+    link: new TcpClientLink(credentials),
+    timeoutMs,
+  });
+  const members = await whenStarted(async () => {
+    const state = await read?.();
+    const backup = state && { ...state, chunks: withProgress(state.chunks, "sent") };
+    const bootstrapping = client.bootstrap({ backup });
+    return await (backup
+      ? withSignsOfLife(bootstrapping, () => progressAt(client))
+      : bootstrapping);
+  }, timeoutMs);
+  const rows = members.map((member) => [member.id, member.address]);
+  const table = tableWithHeadings(["INSTANCE", "ADDRESS"], rows);
+  const text = `${table}\n\nBootstrapped a cluster of ${members.length} instances${read === undefined ? "" : " from the backup"}. From now on, it adds and replaces members by itself.`;
+  print(flags.json ? JSON.stringify({ members }) : text);
 }
 
 /** Returns a line for each member that restores or receives the state. */

@@ -112,21 +112,17 @@ async function serve(
 ): Promise<void> {
   const stop = abortOn("SIGINT", "SIGTERM");
   const link = new TcpClientLink(files.forCluster());
-  const client = connect({ ...settings, link });
-  try {
-    const starting = serveHttp(client, { ...options, ...files.forCallers() });
-    const reloadAll = (server: HttpServer): void => {
-      reload("the cluster", () => link.setCredentials(files.forCluster()));
-      reload("callers", () => server.setCredentials(files.forCallers()));
-    };
-    onReload(() => void starting.then(reloadAll, () => undefined));
-    const server = await starting;
-    print(`Listening on ${server.url}`);
-    if (!stop.aborted) await once(stop, "abort");
-    await server.close();
-  } finally {
-    await client.close();
-  }
+  await using client = connect({ ...settings, link });
+  const starting = serveHttp(client, { ...options, ...files.forCallers() });
+  const reloadAll = (server: HttpServer): void => {
+    reload("the cluster", () => link.setCredentials(files.forCluster()));
+    reload("callers", () => server.setCredentials(files.forCallers()));
+  };
+  onReload(() => void starting.then(reloadAll, () => undefined));
+  const server = await starting;
+  print(`Listening on ${server.url}`);
+  if (!stop.aborted) await once(stop, "abort");
+  await server.close();
 }
 
 /** Reloads credentials. Logs a failure instead of throwing, because the server must survive a missing or half-written file. */

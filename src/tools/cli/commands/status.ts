@@ -248,12 +248,8 @@ async function withMember<Result>(
   credentials: Credentials,
   work: (member: MemberClient) => Promise<Result>,
 ): Promise<Result> {
-  const member = memberAt(endpoint, { timeoutMs, credentials });
-  try {
-    return await work(member);
-  } finally {
-    await member.close();
-  }
+  await using member = memberAt(endpoint, { timeoutMs, credentials });
+  return await work(member);
 }
 
 function memberAt(
@@ -277,7 +273,7 @@ async function lateTransactions(
     .filter((reply) => reply.status.stateMachine === STORE_NAME && reply.status.lastApplied > 0)
     .toSorted((a, b) => b.status.lastApplied - a.status.lastApplied);
   if (latest === undefined) return [];
-  const client = connect({
+  await using client = connect({
     endpoints: [latest.endpoint],
     timeoutMs: Math.min(timeoutMs, LAST_QUESTION_MS),
     link: new TcpClientLink(credentials),
@@ -288,8 +284,6 @@ async function lateTransactions(
   } catch (error) {
     if (isRaftError(error)) return [];
     throw error;
-  } finally {
-    await client.close();
   }
 }
 
