@@ -15,6 +15,7 @@ import { MAX_VALUE_BYTES, outlineOf, type AnyDefinition, type Outline } from "./
 import { encodeStart } from "./entries.ts";
 import type { Machine } from "./machine.ts";
 import type { CommandRunner } from "./runner.ts";
+import { restAfter } from "../../raft/util/rest.ts";
 
 /** The leader's message to all members. */
 export interface Notice {
@@ -47,9 +48,8 @@ const MAX_FAILURES = 10;
 const REPEAT_MS = 100;
 export const UNREACHABLE_AFTER_MS = 1000;
 
-/** The leader rests this many times as long as `whileLeading` has taken, but at most for `MAX_REST_MS`. */
-const REST = 9;
-const MAX_REST_MS = 10_000;
+/** The leader rests after each call of `whileLeading`. */
+const REST = { factor: 9, maxMs: 10_000 };
 
 /**
  * A slow command blocks the leader before its entry exists. The others elect a new leader, which gets the same command, and would be replaced
@@ -230,7 +230,7 @@ export class Coordinator implements Supervised, Announcer {
       const now = clock.now();
       count.calls += 1;
       count.ms += now - startedAt;
-      this.#restsUntil = now + Math.min(MAX_REST_MS, REST * (now - startedAt));
+      this.#restsUntil = now + restAfter(now - startedAt, REST);
     }
   }
 

@@ -8,14 +8,15 @@ import { toText } from "../../raft/codec/values.ts";
 import { codeOf } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { Scope } from "../../raft/util/scope.ts";
+import { restAfter } from "../../raft/util/rest.ts";
 
 export type Select = (state: unknown, info: unknown) => unknown;
 
 /** Runs a query on this member, and waits while it returns a `Wait`. */
 type Poll = (query: Select, signal: AbortSignal) => Promise<unknown>;
 
-/** A selector runs at most once in `minMs`. After a slice, the loop rests `rest` times its duration. */
-const PACE = { minMs: 10, sliceMs: 8, rest: 4, maxRestMs: 5000 };
+/** A selector runs at most once in `minMs`. After a slice, the loop rests. */
+const PACE = { minMs: 10, sliceMs: 8, factor: 4, maxMs: 5000 };
 
 /** One watch. */
 export class Watch {
@@ -135,10 +136,10 @@ export class Watches {
     }
     if (last === undefined) return machine.nextChange();
     const now = this.#clock.now();
-    const restMs = Math.min(PACE.rest * (now - startedAt), PACE.maxRestMs);
+    const restMs = restAfter(now - startedAt, PACE);
     this.#restsUntil = now + Math.max(PACE.minMs, restMs);
     // Only the last look of a slice can be a long one.
-    const ms = Math.min(PACE.rest * (now - last.at), restMs - PACE.minMs);
+    const ms = Math.min(restAfter(now - last.at, PACE), restMs - PACE.minMs);
     if (ms > PACE.minMs) last.watch.debt = { ms, until: this.#restsUntil };
     return undefined;
   };

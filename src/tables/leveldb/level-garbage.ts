@@ -11,6 +11,7 @@ import { readdir } from "node:fs/promises";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import type { ReclaimEffort } from "../../raft/interfaces/state-machine.ts";
 import { iteratorOf, type Opened } from "./level-database.ts";
+import { restAfter } from "../../raft/util/rest.ts";
 
 const BINARY = { keyEncoding: "buffer" } as const;
 /** A key that sorts after all real keys. Keys are UTF-8, so they never contain this byte. */
@@ -89,7 +90,7 @@ export class Garbage {
   collect(effort: ReclaimEffort): Promise<void> {
     const collecting = this.#running.then(async () => {
       const { endedAt, durationMs } = this.#probes;
-      if (systemClock.now() >= endedAt + PAUSE_FACTORS[effort] * durationMs)
+      if (systemClock.now() >= endedAt + restAfter(durationMs, { factor: PAUSE_FACTORS[effort] }))
         await this.#compactWorst();
       if (effort === "thorough") await this.#sweep();
       if (!this.#isClosed) await this.#removeLeftovers();

@@ -21,6 +21,7 @@ import type { Clock } from "../../interfaces/clock.ts";
 import type { ChecksumReport, ChecksumRequest } from "../../interfaces/transport.ts";
 import { pause } from "../../util/scope.ts";
 import type { Host, PartSettings } from "../part.ts";
+import { restAfter } from "../../util/rest.ts";
 
 type Part = { -readonly [Name in keyof ChecksumPart]: ChecksumPart[Name] };
 
@@ -154,8 +155,11 @@ function labelOf(text: string): string {
 /** Time in milliseconds after which the computation lets the event loop handle other events. */
 const TURN_MS = 4;
 
-/** While commands are being applied, the computation rests this many times as long as it has worked. It rests less if a caller waits. */
-const REST = { usual: 9, awaited: 2 };
+/** While commands are being applied, the computation rests after each turn. It rests less if a caller waits. */
+const REST = {
+  usual: { factor: 9, maxMs: 90 * TURN_MS },
+  awaited: { factor: 2, maxMs: 20 * TURN_MS },
+};
 
 /** The reason that a member reports if it had already applied later commands when the request arrived. */
 export const MISSED = "it had passed the log index of the check";
@@ -229,8 +233,7 @@ export class Reading {
       const isBusy = this.#stateIndex() > index;
       index = this.#stateIndex();
       const rest = this.isAwaited ? REST.awaited : REST.usual;
-      // The rest has a limit, because a very long `workedMs` means that the process was paused.
-      if (isBusy) await pause(clock, rest * Math.min(workedMs, 10 * TURN_MS), this.#ending.signal);
+      if (isBusy) await pause(clock, restAfter(workedMs, rest), this.#ending.signal);
       else await new Promise<void>((resolve) => clock.defer(resolve));
       since = clock.now();
     }

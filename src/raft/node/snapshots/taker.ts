@@ -17,6 +17,7 @@ import { atLimit } from "../../util/bounds.ts";
 import { applyError } from "../failures.ts";
 import type { SnapshotHost } from "./host.ts";
 import { inChunks } from "../../interfaces/storage.ts";
+import { restAfter } from "../../util/rest.ts";
 
 /**
  * After a large snapshot, the next one is taken when the log has grown by four times its size. So snapshots are
@@ -39,8 +40,8 @@ const FLUSH_MS = 40_000;
 const URGENT_FLUSH_MS = 1000;
 const URGENT_SNAPSHOT_MS = 5000;
 
-/** A snapshot that the state machine asks for waits this many times as long as the last one took. */
-const REST = 10;
+/** A snapshot that the state machine asks for waits for the rest after the last one. */
+const REST = { factor: 10 };
 
 type SnapshotTaken = Extract<Input, { readonly type: "snapshotTaken" }>;
 
@@ -245,7 +246,7 @@ export class SnapshotTaker {
     const { index } = this.#taken;
     if (this.isForced || this.#savesSpace(this.#marks.end.index - index)) return true;
     const { snapshotThrough = 0 } = this.#settings.hooks.supervised ?? {};
-    return snapshotThrough > index && this.#ageMs >= REST * this.#tookMs;
+    return snapshotThrough > index && this.#ageMs >= restAfter(this.#tookMs, REST);
   }
 
   #isPeriodic(): boolean {

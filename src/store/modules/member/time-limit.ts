@@ -10,6 +10,7 @@ import type { Clock } from "../../../raft/interfaces/clock.ts";
 import type { Logger } from "../../../raft/interfaces/logger.ts";
 import { isObject } from "../../../raft/util/objects.ts";
 import { withoutContext } from "../protocol/empty-context.ts";
+import { restAfter } from "../../../raft/util/rest.ts";
 
 /**
  * Calls `run`, which calls `onDone` after each task. After `timeoutMs`, it may interrupt `run` and throw an error with the code
@@ -39,8 +40,8 @@ export const SLOW_MS = 50;
  */
 const GRACE_MS = 20;
 
-/** Length of the pause after a slow turn, as a fraction of that turn. Without it, the slow turns of commands and queries would add up. */
-const REST = 0.2;
+/** The rest after a slow turn. Without it, the slow turns of commands and queries would add up. */
+const REST = { factor: 0.2 };
 
 const IDLE =
   "the process hardly ran in this time: it was paused or short of processor time, or the call waits for I/O";
@@ -167,7 +168,7 @@ export class TimeLimit {
     const now = this.#clock.now();
     // The time limit bounds a turn. Any time beyond that means that the process was paused, which needs no rest.
     const blockedMs = Math.min(now - startedAt, TURN_MS + this.#limitMs + GRACE_MS);
-    if (blockedMs > SLOW_MS) this.#restUntil = now + REST * blockedMs;
+    if (blockedMs > SLOW_MS) this.#restUntil = now + restAfter(blockedMs, REST);
   }
 
   error(label: string, startCpuMs: number = this.#turnCpuMs): Error {

@@ -18,6 +18,7 @@ import type { Releases } from "../state.ts";
 import { Check, describeFinding, reportRule, type Report } from "./check.ts";
 import { KeptIndexes } from "./kept-indexes.ts";
 import { questionRule, readingRule, type Question, type Reading } from "./samples.ts";
+import { restAfter } from "../../../raft/util/rest.ts";
 
 /** Time in milliseconds for which a member validates rows, and the minimum pause before it checks again. */
 const VALIDATING_MS = 5000;
@@ -191,7 +192,8 @@ export class OwnRelease implements Announcer {
         this.#report = await check.rows(VALIDATING_MS);
         this.#announce(logger);
       }
-      this.#checkAt = 2 * clock.now() - startedAt + REPEAT_AFTER_MS;
+      const now = clock.now();
+      this.#checkAt = now + restAfter(now - startedAt, { factor: 1 }) + REPEAT_AFTER_MS;
     } catch (error) {
       // Reads fail during a change of the leader, and after a stop.
       if (!isRaftError(error)) logger.error(`cannot check its release: ${messageOf(error)}`);

@@ -6,13 +6,13 @@ import { PAGE_SIZE, type Answers, type Change, type Page, type View } from "../a
 import { ask, change, queryOf, repeat, settings, textOf, type Fields } from "./connection.tsx";
 import { mayDiscard, type Route } from "./drafts.ts";
 import { count, duration } from "./format.ts";
+import { restAfter } from "../../../raft/util/rest.ts";
 
 /** Interval at which a list is read. */
 const INTERVAL_MS = 2000;
 
-/** A pause is at least this many times as long as the reads before it, so that an open page does not keep the cluster busy. */
-const PAUSE_FACTOR = 10;
-const MAX_PAUSE_MS = 60_000;
+/** The page rests after its reads, so that it does not keep the cluster busy. */
+const REST = { factor: 10, maxMs: 60_000 };
 
 /** Maximum number of requests that a search sends automatically while it has found nothing. */
 const MAX_SEARCHES = 10;
@@ -66,8 +66,8 @@ export function useAnswer<Name extends keyof Answers>(
         return INTERVAL_MS;
       }
       // A single slow read has probably waited for an election.
-      const restMs = PAUSE_FACTOR * Math.min(lastMs, (lastMs = performance.now() - startedAt));
-      return Math.max(intervalMs, Math.min(MAX_PAUSE_MS, restMs));
+      const workMs = Math.min(lastMs, (lastMs = performance.now() - startedAt));
+      return Math.max(intervalMs, restAfter(workMs, REST));
     });
   }, [query]);
   return { ...last, isStale: last.query !== query };
