@@ -83,15 +83,15 @@ export function textOf(min: number, max: number): Rule<string> {
  */
 export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
   const [names, all] = [Object.keys(rules), Object.values(rules)];
-  // The layout is built on first use, because most programs use few of the rules.
-  let layout: Layout | undefined;
+  // This is computed on first use, because most programs use few of the rules.
+  let isOptional: readonly boolean[] | undefined;
   const check = (name: string, value: unknown): readonly string[] => {
     if (!isObject(value)) return [`${name} must be an object, not ${format(value)}`];
-    const { toList, isOptional } = (layout ??= layoutOf(rules));
-    const values = toList(value);
-    for (let at = 0; at < values.length; at += 1) {
-      if (values[at] === undefined && isOptional[at]) continue;
-      const problems = (all[at] as Rule)(names[at] as string, values[at]);
+    isOptional ??= all.map((rule) => rule("", undefined).length === 0);
+    for (let at = 0; at < names.length; at += 1) {
+      const field = value[names[at] as string];
+      if (field === undefined && isOptional[at]) continue;
+      const problems = (all[at] as Rule)(names[at] as string, field);
       if (problems.length > 0) return problems;
     }
     return NO_PROBLEMS;
@@ -102,7 +102,7 @@ export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
   return Object.assign(check, {
     parts: { fields: rules },
     pack(value: object) {
-      const values = (layout ??= layoutOf(rules)).toList(value);
+      const values = names.map((name) => (value as Record<string, unknown>)[name]);
       for (const { rule, at } of nested) values[at] = pack(rule, values[at]);
       while (endsEmpty(values)) values.pop();
       return values;
@@ -113,7 +113,9 @@ export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
       if (list.length > all.length || endsEmpty(list)) throw malformed("list of fields");
       const values = list.slice();
       for (const { rule, at } of nested) if (at < list.length) values[at] = unpack(rule, list[at]);
-      return (layout ??= layoutOf(rules)).toObject(values);
+      const object: Record<string, unknown> = {};
+      for (let at = 0; at < names.length; at += 1) object[names[at] as string] = values[at];
+      return object;
     },
   });
 }
@@ -217,41 +219,6 @@ export function ruleOf<Value>(check: (value: unknown) => Value): Rule<Value> {
       return [error.message];
     }
   };
-}
-
-/** Converts between an object and the list of its fields. */
-interface Layout {
-  readonly toList: (object: object) => unknown[];
-  readonly toObject: (list: readonly unknown[]) => object;
-  readonly isOptional: readonly boolean[];
-}
-
-/**
- * V8 is about ten times faster if the code spells out the name of each field. So this code is generated, unless that is forbidden, as by the
- * playground's content security policy or by `--disallow-code-generation-from-strings`.
- */
-function layoutOf(rules: Rules): Layout {
-  const names = Object.keys(rules);
-  const isOptional = Object.values(rules).map((rule) => rule("", undefined).length === 0);
-  const quoted = names.map((name) => JSON.stringify(name));
-  return {
-    toList:
-      compiled(`[${quoted.map((name) => `given[${name}]`).join()}]`) ??
-      ((object) => names.map((name): unknown => Reflect.get(object, name))),
-    toObject:
-      compiled(`{${quoted.map((name, at) => `${name}: given[${at}]`).join()}}`) ??
-      ((list) => Object.fromEntries(names.map((name, at) => [name, list[at]]))),
-    isOptional,
-  };
-}
-
-function compiled(expression: string): ((given: unknown) => never) | undefined {
-  try {
-    // oxlint-disable-next-line typescript/no-implied-eval -- The text only has names from the declarations.
-    return new Function("given", `return ${expression}`) as (given: unknown) => never;
-  } catch {
-    return undefined;
-  }
 }
 
 function endsEmpty(list: readonly unknown[]): boolean {

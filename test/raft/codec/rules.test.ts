@@ -28,15 +28,17 @@ const resultsOf = () => {
   return [packed, unpack(rule, packed), rule("it", { inner: {} })];
 };
 
-test("a process that forbids generated code packs, unpacks and checks in the same way", () => {
-  const generated = resultsOf();
+test("a process that forbids generated code packs, unpacks and checks fields", () => {
   const forbidden = vi.fn<() => never>(function () {
     throw new EvalError("Code generation from strings disallowed for this context");
   });
   vi.stubGlobal("Function", forbidden);
   onTestFinished(() => void vi.unstubAllGlobals());
 
-  expect(resultsOf()).toStrictEqual(generated);
-  expect(generated[0]).toEqual([undefined, [1]]);
-  expect(forbidden).toHaveBeenCalled();
+  expect(resultsOf()).toStrictEqual([
+    [undefined, [1]],
+    { 'odd "name': undefined, inner: { a: 1 }, last: undefined },
+    [expect.stringMatching(/^a must be/)],
+  ]);
+  expect(forbidden).not.toHaveBeenCalled();
 });
