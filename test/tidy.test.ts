@@ -1,13 +1,11 @@
-/** Checks the structure of the source code: its layers, its purity, and that it has no cycles. */
+/** Checks the purity of the source code, and other rules that the linter cannot check. */
 
 import { globSync, readdirSync, readFileSync } from "node:fs";
 import { join, posix, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
-import { describe, expect, test } from "vitest";
+import { expect, test } from "vitest";
 
 const root = fileURLToPath(new URL("..", import.meta.url));
-/** The folders whose entries have rows of their own. */
-const PARTS = ["raft/", "replicate/", "store/", "integrations/", "tools/", "simulator/"];
 const LIBRARY = ["raft/", "replicate/", "tables/", "migrations/", "core/"];
 
 interface Source {
@@ -55,115 +53,7 @@ const ENTRY_POINTS: readonly string[] = [
   ),
 ].map(([, path]) => `${path}.ts`);
 
-interface Row {
-  readonly names: readonly string[];
-  readonly mayImport: readonly string[];
-  readonly mayImportTypes: readonly string[];
-  readonly mayImportEntryPoints: boolean;
-}
-
-const quoted = (text = ""): string[] =>
-  [...text.matchAll(/`([^`]+)`/g)].map(([, name = ""]) => name);
-
-const BASE = "`raft/codec/`, `raft/util/`, `raft/interfaces/`, types of `core/`";
-
-const FEATURES = quoted(
-  /^\| feature \|.*\n(?:\|.*\n)+/m.exec(readFileSync(join(root, "src/README.md"), "utf8"))?.[0],
-).filter((name) => name.startsWith("store/"));
-
-/** Returns the path that a file of a feature would have in the folder of its layer. */
-function inLayer(path: string): string {
-  const feature = FEATURES.find((each) => path.startsWith(`src/${each}`));
-  return feature === undefined
-    ? path
-    : path.replace(feature, "store/").replace(/^(src\/store\/\w+)\.ts$/, "$1/index.ts");
-}
-
-/** Reads the tables of folders in a README, from the top layer down. Their last column says what each folder may import. */
-function layoutOf(folder: string): readonly Row[] {
-  const readme = readFileSync(join(root, folder, "README.md"), "utf8");
-  const rows = [...readme.matchAll(/^\| folder \|.*\n\|[-|]+\n((?:\|.*\n)+)/gm)]
-    .flatMap(([, table = ""]) => table.trimEnd().split("\n"))
-    .map((line) => line.split("|").map((cell) => cell.trim()))
-    .map(([, names, , , allowed = ""]) => {
-      const [values, types] = allowed
-        .replace("the base", BASE)
-        .replace("the library", LIBRARY.map((name) => `\`${name}\``).join())
-        .split("types of ");
-      return {
-        names: quoted(names),
-        mayImport: quoted(values),
-        mayImportTypes: quoted(types),
-        mayImportEntryPoints: allowed.includes("the entry points"),
-      };
-    });
-  return folder === "src" ? rows.toReversed() : rows;
-}
-
-describe.each(["src", "sim"])("the table of folders in %s/README.md", (folder) => {
-  const rows = layoutOf(folder);
-  const isIn = (names: readonly string[], path: string): boolean =>
-    names.some((name) => inLayer(path).startsWith(`${folder}/${name}`));
-  const rowOf = (path: string): number => rows.findIndex(({ names }) => isIn(names, path));
-  const entriesIn = (part: string): string[] =>
-    readdirSync(join(root, folder, part), { withFileTypes: true })
-      .map((entry) => part + entry.name + (entry.isDirectory() ? "/" : ""))
-      .flatMap((name) => (PARTS.includes(name) ? entriesIn(name) : name));
-
-  test("the table of folders lists all folders and files, and no others", () => {
-    // A part of a folder can have a row of its own, if it may import more.
-    const all = rows.flatMap(({ names }) => names).concat(folder === "src" ? FEATURES : []);
-    const outer = all.filter((name) => !all.some((each) => each !== name && name.startsWith(each)));
-    expect(outer.toSorted()).toEqual(
-      entriesIn("")
-        .filter((name) => name !== "README.md")
-        .toSorted(),
-    );
-  });
-
-  test("the table of folders allows imports only from lower layers", () => {
-    const wrong = rows.flatMap(({ names, mayImport, mayImportTypes }, at) =>
-      [...mayImport, ...mayImportTypes]
-        .filter(
-          (target) =>
-            (rows.some((row) => row.names.includes(target))
-              ? rows.findIndex((row) => row.names.includes(target))
-              : rows.findIndex((row) => row.names.some((name) => name.startsWith(target)))) <= at,
-        )
-        .map((target) => `${names.join()} -> ${target}`),
-    );
-    expect(wrong).toEqual([]);
-  });
-
-  test("the table of folders allows all imports in the source code", () => {
-    const isAllowed = (path: string, { target, isType }: Import): boolean => {
-      if (folder === "sim" && target.startsWith("src/")) return true;
-      const row = rows[rowOf(path)];
-      if (row === undefined || !target.startsWith(`${folder}/`)) return false;
-      if (isIn(row.names, target)) return true;
-      if (row.mayImportEntryPoints && ENTRY_POINTS.includes(target)) return true;
-      if (target === "src/raft/errors.ts") return !row.names.includes("core/");
-      return isIn(row.mayImport, target) || (isType && isIn(row.mayImportTypes, target));
-    };
-    const wrong = sourcesIn(folder).flatMap((source) =>
-      importsOf(source)
-        .filter((found) => !isAllowed(source.path, found))
-        .map(({ target }) => `${source.path} -> ${target}`),
-    );
-    expect(wrong).toEqual([]);
-  });
-});
-
 const OF_LIBRARY = new RegExp(`^src/(?:${LIBRARY.join("|")})`);
-
-test.each(LIBRARY)("%s imports nothing of the store, whatever the table says", (part) => {
-  const wrong = sourcesIn(`src/${part}`).flatMap((source) =>
-    importsOf(source)
-      .filter(({ target }) => !OF_LIBRARY.test(target))
-      .map(({ target }) => `${source.path} -> ${target}`),
-  );
-  expect(wrong).toEqual([]);
-});
 
 /** Returns the names that a file imports or exports from other files of the project, each after the path of its file. */
 function namesIn({ path, text }: Source): string[] {
@@ -196,7 +86,7 @@ test("the store uses of Raft only public names, codecs, helpers, and exactly the
   expect([...new Set(used)].toSorted()).toEqual(namesOf(["src/raft/extensions.ts"]).toSorted());
 });
 
-const isState = (path: string): boolean => inLayer(path).startsWith("src/store/state/");
+const isState = (path: string): boolean => /^src\/store\/(?:\w+\/)?state[./]/.test(path);
 
 test("the replicated state and the code that it loads reach no clock, logger, timer, randomness or time zone", () => {
   const forbidden =
@@ -240,10 +130,6 @@ function unitsInCycles(sources: readonly Source[], unitOf: (path: string) => str
   }
   return [...imports.keys()];
 }
-
-test("the source code has no import cycles", () => {
-  expect(unitsInCycles(["src", "sim", "bench"].flatMap(sourcesIn), (path) => path)).toEqual([]);
-});
 
 test("the imports in raft/node and raft/cluster run one way, also if each of their folders counts as one file", () => {
   const sources = ["src/raft/node", "src/raft/cluster"].flatMap(sourcesIn);
@@ -325,6 +211,14 @@ test("the source code has no suppressed compiler errors or casts to any", () => 
     .filter(({ text }) => marks.test(text))
     .map(({ path }) => path);
   expect(wrong).toEqual([]);
+});
+
+test("the type checker reads all tests that assert types", () => {
+  const listed = readFileSync(join(root, "test/tsconfig.types.json"), "utf8");
+  const asserting = sourcesIn("test")
+    .filter(({ text }) => /^ *(?:\/\/ @ts-expect-error|expectTypeOf)/m.test(text))
+    .map(({ path }) => path.replace("test/", ""));
+  expect(asserting.filter((path) => !listed.includes(`"${path}"`))).toEqual([]);
 });
 
 function withoutComments(text: string): string {

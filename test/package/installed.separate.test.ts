@@ -12,7 +12,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
-import { type TlsOptions } from "../../src/raft/transport/tls.ts";
+import type { TlsOptions } from "../../src/raft/transport/tls.ts";
 import { freePorts, temporaryFolder } from "../tools/cli/support.ts";
 import { serviceFor, SHOP } from "../store/embed/application.ts";
 import { strangers } from "../support/strangers.ts";

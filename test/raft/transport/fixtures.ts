@@ -6,7 +6,7 @@ import { heartbeat } from "../../../src/raft/conformance/transport-world.ts";
 import { systemClock, type Clock } from "../../../src/raft/interfaces/clock.ts";
 import type { Logger } from "../../../src/raft/interfaces/logger.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
-import { type TlsOptions } from "../../../src/raft/transport/tls.ts";
+import type { TlsOptions } from "../../../src/raft/transport/tls.ts";
 import type {
   Connection,
   ConnectionHandler,

@@ -1,12 +1,13 @@
-{
-  "$schema": "./node_modules/oxlint/configuration_schema.json",
-  "plugins": ["typescript", "import", "unicorn", "vitest"],
-  "categories": {
-    "correctness": "error",
-    "suspicious": "error"
-  },
-  "rules": {
-    "vitest/no-standalone-expect": ["error", { "additionalTestBlockFunctions": ["attack"] }],
+/** The rules of the linter. `scripts/layers.ts` says what each folder may import. */
+
+import { defineConfig } from "oxlint";
+import { layerOverrides } from "./scripts/layers.ts";
+
+export default defineConfig({
+  plugins: ["typescript", "import", "unicorn", "vitest"],
+  categories: { correctness: "error", suspicious: "error" },
+  rules: {
+    "vitest/no-standalone-expect": ["error", { additionalTestBlockFunctions: ["attack"] }],
     "typescript/no-explicit-any": "error",
     "typescript/no-non-null-assertion": "error",
     "typescript/no-floating-promises": "error",
@@ -14,60 +15,37 @@
     "typescript/consistent-type-imports": "error",
     "typescript/switch-exhaustiveness-check": [
       "error",
-      {
-        "considerDefaultExhaustiveForUnions": true
-      }
+      { considerDefaultExhaustiveForUnions: true },
     ],
     "import/no-default-export": "error",
     "eslint/no-console": "error",
-    "eslint/no-underscore-dangle": ["error", { "allow": ["_put", "_del", "_write", "_clear"] }],
+    "eslint/no-underscore-dangle": ["error", { allow: ["_put", "_del", "_write", "_clear"] }],
     "eslint/no-restricted-globals": [
       "error",
-      {
-        "name": "Date",
-        "message": "time comes through Clock"
-      },
-      {
-        "name": "setTimeout",
-        "message": "timers come through Clock"
-      },
-      {
-        "name": "setInterval",
-        "message": "timers come through Clock"
-      },
-      {
-        "name": "setImmediate",
-        "message": "turns are deferred through Clock"
-      }
+      { name: "Date", message: "time comes through Clock" },
+      { name: "setTimeout", message: "timers come through Clock" },
+      { name: "setInterval", message: "timers come through Clock" },
+      { name: "setImmediate", message: "turns are deferred through Clock" },
     ],
     "eslint/no-restricted-properties": [
       "error",
-      {
-        "object": "Math",
-        "property": "random",
-        "message": "randomness is injected"
-      },
-      {
-        "object": "AbortSignal",
-        "property": "timeout",
-        "message": "use deadlineSignal of node/clock"
-      },
-      {
-        "object": "performance",
-        "property": "now",
-        "message": "time comes through Clock"
-      }
+      { object: "Math", property: "random", message: "randomness is injected" },
+      { object: "AbortSignal", property: "timeout", message: "use deadlineSignal of node/clock" },
+      { object: "performance", property: "now", message: "time comes through Clock" },
     ],
     "typescript/consistent-return": "off",
     "typescript/no-unsafe-type-assertion": "off",
     "typescript/no-unsafe-class-instance-assignment": "off",
     "typescript/no-unsafe-never": "off",
     "import/no-named-as-default-member": "off",
-    "unicorn/no-thenable": "off"
+    "unicorn/no-thenable": "off",
+    // With `verbatimModuleSyntax`, such an import would load a module of which a layer may use only the types.
+    "typescript/no-import-type-side-effects": "error",
+    "import/no-cycle": ["error", { ignoreTypes: false }],
   },
-  "overrides": [
+  overrides: [
     {
-      "files": [
+      files: [
         "src/raft/interfaces/clock.ts",
         "src/store/jobs/protocol/cron.ts",
         "src/store/jobs/protocol/cron-fields.ts",
@@ -90,7 +68,7 @@
         "sim/playground/page/**",
         "bench/**",
         "test/**",
-        "vitest.config.ts",
+        "*.config.ts",
         "sim/simulator/engine/scheduler.ts",
         "sim/simulator/store/model/naive-schedules.ts",
         "sim/simulator/report/explain.ts",
@@ -99,42 +77,29 @@
         "sim/simulator/batch/seed-run.ts",
         "sim/simulator/batch/batch-report.ts",
         "sim/tools/mutants/hunt.ts",
-        "sim/tools/mutants/shrinking.ts"
+        "sim/tools/mutants/shrinking.ts",
       ],
-      "rules": {
-        "eslint/no-restricted-globals": "off",
-        "eslint/no-restricted-properties": "off"
-      }
+      rules: { "eslint/no-restricted-globals": "off", "eslint/no-restricted-properties": "off" },
     },
     {
-      "files": ["src/tools/cli/**", "bench/**", "test/system/deployments/**"],
-      "rules": {
-        "eslint/no-console": "off"
-      }
+      files: ["src/tools/cli/**", "bench/**", "test/system/deployments/**"],
+      rules: { "eslint/no-console": "off" },
     },
     {
-      "files": ["sim/main.ts", "sim/worker.ts", "sim/playground/page/**"],
-      "rules": {
-        "unicorn/require-post-message-target-origin": "off"
-      }
+      files: ["sim/main.ts", "sim/worker.ts", "sim/playground/page/**"],
+      rules: { "unicorn/require-post-message-target-origin": "off" },
     },
     {
-      "files": ["vitest.config.ts"],
-      "rules": {
-        "import/no-default-export": "off"
-      }
+      files: ["**/*.config.*", "docs/.vitepress/**"],
+      rules: { "import/no-default-export": "off" },
     },
     {
-      "files": ["test/**"],
-      "rules": {
+      files: ["test/**"],
+      rules: {
         "vitest/no-conditional-expect": "off",
-        "vitest/valid-expect": [
-          "error",
-          {
-            "maxArgs": 2
-          }
-        ]
-      }
-    }
-  ]
-}
+        "vitest/valid-expect": ["error", { maxArgs: 2 }],
+      },
+    },
+    ...layerOverrides(),
+  ],
+});
