@@ -8,7 +8,12 @@
 
 import fs from "node:fs";
 import { devNull } from "node:os";
-import { Worker } from "node:worker_threads";
+import {
+  MessageChannel,
+  receiveMessageOnPort,
+  Worker,
+  type MessagePort,
+} from "node:worker_threads";
 import { PRIVATE_FILE } from "../../util/folders.ts";
 
 /** The functions of `node:fs` that are in use, with their results. A result loses its methods on the way. */
@@ -24,16 +29,29 @@ interface Results extends Record<"close" | "fsync" | "fdatasync" | "rename" | "u
 
 type Reply = { readonly value: unknown } | { readonly error: { readonly message: string } };
 
-/** The thread's program. It is a string so that bundlers need not find a file, and because Node would read a file in the shared thread pool. */
-const PROGRAM = `const fs = require("node:fs"), { parentPort, workerData } = require("node:worker_threads");
-parentPort.on("message", ([name, ...values]) => {
-  if (name === "read" || name === "write") values[1] = workerData;
+/** What the thread must do. `call` takes a message from its port. */
+const TASKS = { call: 1, read: 2, write: 3 };
+
+/**
+ * The thread's program. It is a string so that bundlers need not find a file, and because Node would read a file in the shared thread pool.
+ * The two threads wake each other with `Atomics`, which takes half as long as an event of a port.
+ */
+const PROGRAM = `const fs = require("node:fs"), { receiveMessageOnPort, workerData } = require("node:worker_threads");
+const { port, signals, numbers, shared } = workerData;
+for (;;) {
+  Atomics.wait(signals, 0, 0);
+  const task = Atomics.exchange(signals, 0, 0);
+  if (task === 0) continue;
   try {
-    parentPort.postMessage({ value: fs[name + "Sync"](...values) });
+    if (task === ${TASKS.call}) {
+      const [name, ...values] = receiveMessageOnPort(port).message;
+      port.postMessage({ value: fs[name + "Sync"](...values) });
+    } else numbers[3] = (task === ${TASKS.read} ? fs.readSync : fs.writeSync)(numbers[0], shared, 0, numbers[1], numbers[2]);
   } catch (error) {
-    parentPort.postMessage({ error: { ...error, message: error.message } });
+    port.postMessage({ error: { ...error, message: error.message } });
   }
-});`;
+  Atomics.notify(signals, 1);
+}`;
 
 /** Deno and Bun do not have libuv's pool, and the threads of Deno cannot share an open file. */
 const HAS_POOL = !("deno" in process.versions || "bun" in process.versions);
@@ -47,13 +65,13 @@ const SHARED_BYTES = 4 * 1024 * 1024;
 /** Number of file descriptors that must be free to start a thread. */
 const DESCRIPTORS = 8;
 
+/** Makes one call at a time. */
 interface Thread {
   readonly worker: Worker | undefined;
-  /** Carries the bytes of reads and writes. A message would allocate them anew each time. */
-  readonly shared: Uint8Array;
-  onReply?: (reply: Reply) => void;
-  /** Set when the thread has ended, which closes its files. */
-  end?: Reply;
+  /** Whether the thread has ended, which closes its files. */
+  readonly hasEnded: boolean;
+  call(name: keyof Results, values: readonly unknown[]): Promise<unknown>;
+  move(name: "read" | "write", fd: number, bytes: Uint8Array, position: number): Promise<number>;
 }
 
 /** The unused threads, each with the timer that ends it. */
@@ -68,13 +86,13 @@ export class FileThread {
 
   /** Whether something has ended the thread. The numbers of its files may belong to other files then. */
   get isLost(): boolean {
-    return this.#thread?.end !== undefined;
+    return this.#thread?.hasEnded === true;
   }
 
   call<Name extends keyof Results>(name: Name, ...values: unknown[]): Promise<Results[Name]> {
     return this.#inTurn(async (thread) => {
       if (name === "close") this.#files -= 1;
-      const result = await callIn(thread, name, values);
+      const result = (await thread.call(name, values)) as Results[Name];
       if (name === "open") this.#files += 1;
       return result;
     });
@@ -82,15 +100,7 @@ export class FileThread {
 
   /** Reads or writes the start of `bytes` at `position` of a file. Resolves with the number of bytes. */
   move(name: "read" | "write", fd: number, bytes: Uint8Array, position: number): Promise<number> {
-    return this.#inTurn(async (thread) => {
-      const [{ shared }, length] = [thread, Math.min(bytes.length, SHARED_BYTES)];
-      if (name === "write") shared.set(bytes.subarray(0, length));
-      // A worker has this memory already.
-      const buffer = thread.worker === undefined ? shared : undefined;
-      const count = await callIn(thread, name, [fd, buffer, 0, length, position]);
-      if (name === "read") bytes.set(shared.subarray(0, count));
-      return count;
-    });
+    return this.#inTurn((thread) => thread.move(name, fd, bytes, position));
   }
 
   /** Opens a file or a folder, calls `use`, and then syncs and closes it. */
@@ -126,21 +136,10 @@ function takeThread(): Thread {
   for (const [thread, timer] of idle) {
     idle.delete(thread);
     clearTimeout(timer);
-    if (thread.end === undefined) return thread;
+    if (!thread.hasEnded) return thread;
   }
   checkDescriptors();
-  const shared = new Uint8Array(new SharedArrayBuffer(SHARED_BYTES));
-  // Without the flags and the variables of the process, its preloads do not run again.
-  const options = { eval: true, execArgv: [], env: {}, name: "quorate log", workerData: shared };
-  const worker = HAS_POOL ? new Worker(PROGRAM, options) : undefined;
-  const thread: Thread = { worker, shared };
-  const onEnd = (why: unknown): void => {
-    thread.end ??= { error: { message: `its thread has ended: ${String(why)}` } };
-    thread.onReply?.(thread.end);
-  };
-  worker?.on("message", (reply: Reply) => thread.onReply?.(reply));
-  worker?.on("error", onEnd).on("exit", onEnd);
-  return thread;
+  return HAS_POOL ? new OwnThread() : { ...RUNTIME_THREAD };
 }
 
 /** Throws if too few descriptors are free. A thread whose start fails for that reason does not give all of them back. */
@@ -153,19 +152,100 @@ function checkDescriptors(): void {
   }
 }
 
-async function callIn<Name extends keyof Results>(
-  thread: Thread,
-  name: Name,
-  values: readonly unknown[],
-): Promise<Results[Name]> {
-  const reply = await new Promise<Reply>((resolve) => {
-    const done = (error: Error | null, value: unknown): void =>
-      resolve(error ? { error } : { value });
-    thread.onReply = resolve;
-    if (thread.end !== undefined) resolve(thread.end);
-    else if (thread.worker === undefined) Reflect.apply(fs[name], fs, [...values, done]);
-    else thread.worker.postMessage([name, ...values], []);
-  });
-  if ("error" in reply) throw Object.assign(new Error(reply.error.message), reply.error);
-  return reply.value as Results[Name];
+class OwnThread implements Thread {
+  readonly worker: Worker;
+  readonly #port: MessagePort;
+  /** The thread waits for a task at position 0, and this object waits for its end at position 1. */
+  readonly #signals = new Int32Array(new SharedArrayBuffer(8));
+  /** The descriptor, the length, the position and the result of a read or a write. */
+  readonly #numbers = new Float64Array(new SharedArrayBuffer(32));
+  /** Carries the bytes of reads and writes. A message would allocate them anew each time. */
+  readonly #shared = new Uint8Array(new SharedArrayBuffer(SHARED_BYTES));
+  #end: Reply | undefined;
+
+  constructor() {
+    const { port1, port2: port } = new MessageChannel();
+    const workerData = {
+      port,
+      signals: this.#signals,
+      numbers: this.#numbers,
+      shared: this.#shared,
+    };
+    // Without the flags and the variables of the process, its preloads do not run again.
+    const options = { eval: true, execArgv: [], env: {}, name: "quorate log", workerData };
+    const onEnd = (why: unknown): void => {
+      this.#end ??= { error: { message: `its thread has ended: ${String(why)}` } };
+      port1.close();
+      Atomics.notify(this.#signals, 1);
+    };
+    this.#port = port1;
+    this.worker = new Worker(PROGRAM, { ...options, transferList: [port] });
+    this.worker.on("error", onEnd).on("exit", onEnd);
+  }
+
+  get hasEnded(): boolean {
+    return this.#end !== undefined;
+  }
+
+  async call(name: keyof Results, values: readonly unknown[]): Promise<unknown> {
+    this.#port.postMessage([name, ...values], []);
+    await this.#run(TASKS.call);
+    return this.#reply();
+  }
+
+  async move(
+    name: "read" | "write",
+    fd: number,
+    bytes: Uint8Array,
+    position: number,
+  ): Promise<number> {
+    const [numbers, length] = [this.#numbers, Math.min(bytes.length, SHARED_BYTES)];
+    numbers[0] = fd;
+    numbers[1] = length;
+    numbers[2] = position;
+    numbers[3] = -1;
+    if (name === "write")
+      this.#shared.set(length < bytes.length ? bytes.subarray(0, length) : bytes);
+    await this.#run(TASKS[name]);
+    const count = numbers[3];
+    if (count < 0) return this.#reply() as never;
+    if (name === "read") bytes.set(this.#shared.subarray(0, count));
+    return count;
+  }
+
+  /** Settles when the task or the thread has ended. */
+  #run(task: number): unknown {
+    if (this.hasEnded) return undefined;
+    const { value } = Atomics.waitAsync(this.#signals, 1, 0);
+    Atomics.store(this.#signals, 0, task);
+    Atomics.notify(this.#signals, 0);
+    return value;
+  }
+
+  /** Returns the value of the last task, or throws its error. */
+  #reply(): unknown {
+    const reply = this.#end ?? (receiveMessageOnPort(this.#port)?.message as Reply);
+    if ("error" in reply) throw Object.assign(new Error(reply.error.message), reply.error);
+    return reply.value;
+  }
 }
+
+/** Leaves the calls to the runtime. */
+const RUNTIME_THREAD: Thread = {
+  worker: undefined,
+  hasEnded: false,
+  call: (name, values) =>
+    new Promise((resolve, reject) => {
+      const done = (error: Error | null, value: unknown): void =>
+        error ? reject(error) : resolve(value);
+      Reflect.apply(fs[name], fs, [...values, done]);
+    }),
+  move: (name, fd, bytes, position) =>
+    RUNTIME_THREAD.call(name, [
+      fd,
+      bytes,
+      0,
+      Math.min(bytes.length, SHARED_BYTES),
+      position,
+    ]) as Promise<number>,
+};
