@@ -52,7 +52,8 @@ export const MUTATORS: readonly string[] = [
  * must have no holes, and no `bigint` beyond `MAX_DIGITS`. A `"result"` or an `"answer"` never enters the state, so its getters run, and its hidden fields are left out.
  */
 export function toText(name: string, value: unknown): string {
-  return JSON.stringify(isJsonLeaf(value) ? value : new Converter(name, false).convert(value));
+  if (!isJsonLeaf(value)) return JSON.stringify(new Converter(name, false).convert(value));
+  return typeof value === "number" ? `${value}` : JSON.stringify(value);
 }
 
 /**

@@ -45,7 +45,7 @@ export function decodeStart(payload: Uint8Array): Start {
 
 /** Returns the entries of a run, each with at most `maxBytes` of it. `texts` are its lines, or several of them joined. */
 export function entriesOf(texts: readonly string[], maxBytes: number): Uint8Array[] {
-  const length = texts.reduce((sum, text) => sum + text.length + 1, 0);
+  const length = lengthOf(texts) + texts.length;
   // A character has at most three bytes.
   if (3 * length <= maxBytes) return [Buffer.from(`${MARK.run}0:${texts.join("\n")}`)];
   const bytes = Buffer.concat(texts.map((text, at) => Buffer.from(at > 0 ? `\n${text}` : text)));
@@ -86,6 +86,12 @@ export function linesOf(run: Buffer): string[] {
     from = end + 1;
   }
   return lines;
+}
+
+export function lengthOf(texts: readonly string[]): number {
+  let length = 0;
+  for (const text of texts) length += text.length;
+  return length;
 }
 
 export function hasMark(payload: Uint8Array, mark: string): boolean {

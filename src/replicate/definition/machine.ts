@@ -19,7 +19,7 @@ import { assertFits, versionOf, versionsOf } from "./definition.ts";
 import type { AnyDefinition, Outline, Version } from "./definition.ts";
 import type { Patch } from "../draft/patch.ts";
 import { Views } from "../draft/views.ts";
-import { bufferOf, decodeStart, graceFor, hasMark, linesOf, partOf } from "./entries.ts";
+import { bufferOf, decodeStart, graceFor, hasMark, lengthOf, linesOf, partOf } from "./entries.ts";
 import { HeldState } from "./held-state.ts";
 import { RecentFailures } from "./recent-failures.ts";
 import { limitText, sizeOfValue } from "../../raft/codec/sizes.ts";
@@ -267,6 +267,7 @@ export class Machine {
   joinResults(sender: string, results: readonly string[], { index }: AppliedCommand): string {
     if (sender === "") return results[0] ?? "";
     let room = this.bounds.batchResultsLength;
+    if (lengthOf(results) <= room) return results.join("\n");
     const fitting = results.map((result, position) => {
       if (!atLimit("batchResultsLength", result.length > room)) {
         room -= result.length;
@@ -310,11 +311,11 @@ export class Machine {
     let next: Outline | undefined;
     for (let at = 1; at < lines.length; at += 1) {
       const line = lines[at] as string;
-      if (!line.startsWith("\t")) {
-        const tab = line.indexOf("\t");
+      const tab = line.indexOf("\t");
+      if (tab !== 0) {
         const result = line.slice(tab + 1);
         results.push(result);
-        if (result.startsWith(MARK.error) && header.names.includes(line.slice(0, tab)))
+        if (result[0] === MARK.error && header.names.includes(line.slice(0, tab)))
           this.failures.add(line.slice(0, tab), result, entry.time);
         continue;
       }

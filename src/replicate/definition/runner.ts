@@ -25,7 +25,7 @@ import { Draft } from "../draft/draft.ts";
 import { growthOf } from "../draft/growth.ts";
 import { Layer } from "../draft/overlays.ts";
 import { overlayPatch, type Patch } from "../draft/patch.ts";
-import { bufferOf, entriesOf, hasMark } from "./entries.ts";
+import { bufferOf, entriesOf, hasMark, lengthOf } from "./entries.ts";
 import { SLICE_MS } from "./held-state.ts";
 import type { Machine } from "./machine.ts";
 import { MAX_TEXT_BYTES, roomForCalls, SMALL_BYTES, toSmallText } from "../../raft/codec/sizes.ts";
@@ -176,10 +176,12 @@ export class CommandRunner implements Runner {
     room: number,
   ): Section {
     const [results, subjects]: [string[], Subject[]] = [[], []];
+    const { term, time, version } = info;
     let left = room;
     do {
-      const [line, index] = [lines[from + results.length], info.index + from + results.length];
-      const result = line ? this.#command(draft, line, { ...info, index }, subjects) : "";
+      const line = lines[from + results.length];
+      const own = { index: info.index + from + results.length, term, time, version };
+      const result = line ? this.#command(draft, line, own, subjects) : "";
       results.push(result);
       left -= result.length;
     } while (from + results.length < lines.length && left > 0 && this.#now < endsAt);
@@ -303,12 +305,8 @@ export function unchanged(payload: Uint8Array): Run {
   return { step: () => [payload], shrinks: () => true, end: () => undefined };
 }
 
-function lengthOf(texts: readonly string[]): number {
-  return texts.reduce((sum, { length }) => sum + length, 0);
-}
-
 function isSuccess(result: string): boolean {
-  return !result.startsWith(MARK.refusal) && !result.startsWith(MARK.error);
+  return result[0] !== MARK.refusal && result[0] !== MARK.error;
 }
 
 function traceOf(error: unknown): string {
