@@ -4,7 +4,6 @@
 
 import { cpSync, existsSync, readFileSync, rmSync, statSync } from "node:fs";
 import { dirname, join, posix, relative, resolve, sep } from "node:path";
-import { buildSync } from "esbuild";
 import { build } from "rolldown";
 
 const FOLDER = "dist/bundles";
@@ -75,32 +74,26 @@ function removeBareImports(files) {
 
 /** Joins the scripts of the dashboard and Preact to one file for browsers. */
 function bundleDashboard() {
-  buildSync({
-    entryPoints: [join(DASHBOARD, "main.tsx")],
-    outfile: join("dist", DASHBOARD, "main.js"),
-    bundle: true,
-    minify: true,
-    format: "esm",
-    target: "es2025",
-    banner: {
-      js: `/* Contains Preact.\n\n${readFileSync("node_modules/preact/LICENSE", "utf8")}*/`,
+  return build({
+    input: join(DASHBOARD, "main.tsx"),
+    output: {
+      file: join("dist", DASHBOARD, "main.js"),
+      minify: true,
+      postBanner: `/* Contains Preact.\n\n${readFileSync("node_modules/preact/LICENSE", "utf8")}*/`,
     },
   });
 }
 
 /** Joins the scripts of the simulator's report to one file, which each report contains. */
 function bundleReport() {
-  buildSync({
-    entryPoints: [join(REPORT_PAGE, "script.ts")],
-    outfile: join("dist", REPORT_PAGE, "script.js"),
-    bundle: true,
-    format: "esm",
-    target: "es2025",
+  return build({
+    input: join(REPORT_PAGE, "script.ts"),
+    output: { file: join("dist", REPORT_PAGE, "script.js"), comments: false },
   });
 }
 
-bundleDashboard();
-bundleReport();
+await bundleDashboard();
+await bundleReport();
 rmSync(FOLDER, { recursive: true, force: true });
 const { output } = await build({
   input: Object.fromEntries(entries.map((path) => [path, `./dist/${path}`])),

@@ -2,7 +2,7 @@
 
 import { cpSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { transformSync } from "esbuild";
+import { transformSync } from "rolldown/utils";
 import { changed, type Change } from "./mutant.ts";
 
 const BUILD = ["dist/src", "dist/sim", "package.json"];
@@ -24,8 +24,13 @@ export function build(
   symlinkSync(join(project, "node_modules"), join(folder, "node_modules"), "junction");
   for (const file of new Set(changes.map((change) => change.file))) {
     const source = changes.filter((change) => change.file === file).reduce(changed, read(file));
-    const options = { loader: "ts", target: "es2025", tsconfigRaw: read("tsconfig.json") } as const;
-    const code = transformSync(source, options).code.replaceAll(/("\.[^"\n]+)\.ts"/g, '$1.js"');
+    const compiled = transformSync(file, source, {
+      tsconfig: join(sources, "tsconfig.json"),
+      target: "es2025",
+    });
+    const [error] = compiled.errors;
+    if (error !== undefined) throw error;
+    const code = compiled.code.replaceAll(/("\.[^"\n]+)\.ts"/g, '$1.js"');
     writeFileSync(join(folder, "dist", file.replace(/ts$/, "js")), code);
   }
 }
