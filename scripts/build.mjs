@@ -29,7 +29,7 @@ function filesIn(folders, pattern) {
   return folders
     .filter((folder) => existsSync(folder))
     .flatMap((folder) => readdirSync(folder, { recursive: true }).map((name) => join(folder, name)))
-    .filter((path) => pattern.test(path))
+    .filter((path) => pattern.test(path) && !path.includes("node_modules"))
     .toSorted();
 }
 

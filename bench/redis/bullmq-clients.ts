@@ -1,22 +1,22 @@
 /** Clients of BullMQ that add jobs to a queue on one Redis and run them, with the settings that make it fastest. */
 
-import type { Queue } from "bullmq";
 import { library } from "../libraries.ts";
 import { jobDataOf, MAX_RUNNING, type JobData } from "../load/job-data.ts";
 import type { Job } from "../load/job.ts";
 import type { Outcome } from "../load/target.ts";
+import type { BullmqQueue } from "../peers.ts";
 
 const bullmq = library("bullmq");
 
 const NAME = "jobs";
 
 export class BullmqClients {
-  readonly #queue: Queue<JobData>;
+  readonly #queue: BullmqQueue<JobData>;
   #outcome: Outcome | undefined;
   /** New jobs of the present turn. They are sent together. */
   #added: number[] = [];
 
-  private constructor(queue: Queue<JobData>) {
+  private constructor(queue: BullmqQueue<JobData>) {
     this.#queue = queue;
   }
 

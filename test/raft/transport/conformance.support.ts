@@ -11,10 +11,12 @@ import type { Credentials } from "../../../src/raft/transport/authentication.ts"
 import type { Transport } from "../../../src/raft/interfaces/transport.ts";
 
 const example = new URL("../../../examples/websocket.mjs", import.meta.url).href;
-export const { dial, listenOn } = (await import(example)) as {
+const { dial, listenOn } = (await import(example)) as {
   dial: Dial;
   listenOn: (server: object) => Listen;
 };
+
+export { dial };
 
 export function webSockets(credentialsOf: (name: string) => Credentials): TransportFixture {
   const addresses = new WeakMap<Transport, string>();

@@ -2,9 +2,10 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
+import { copyFileSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { expect, onTestFinished, test } from "vitest";
+import { afterAll, expect, onTestFinished, test } from "vitest";
 import { Client } from "../../../../src/store/client/client.ts";
 import { postgresParticipant, twoPhase } from "../../../../src/integrations/two-phase/index.ts";
 import {
@@ -20,8 +21,13 @@ import { startPostgres } from "./server.ts";
 const pathOf = (path: string): string =>
   fileURLToPath(new URL(`../../../../${path}`, import.meta.url));
 
+/** A copy of the example in the folder in which `pg` is installed. */
+const EXAMPLE = join(import.meta.dirname, "transfer.copy.mjs");
+copyFileSync(pathOf("examples/transfer.mjs"), EXAMPLE);
+afterAll(() => rmSync(EXAMPLE));
+
 function startExample(env: Readonly<Record<string, string>>, ...args: readonly string[]) {
-  const child = spawn(process.execPath, [pathOf("examples/transfer.mjs"), ...args], {
+  const child = spawn(process.execPath, [EXAMPLE, ...args], {
     env: { ...process.env, ...env },
   });
   onTestFinished(() => void child.kill("SIGKILL"));

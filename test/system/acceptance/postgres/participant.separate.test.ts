@@ -2,7 +2,8 @@
 
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { Client, Pool, type PoolClient, type PoolConfig } from "pg";
+import type { PoolClient, PoolConfig } from "pg";
+import { pg } from "./pg.ts";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { postgresParticipant } from "../../../../src/integrations/two-phase/index.ts";
 import { PostgresServer, startPostgres } from "./server.ts";
@@ -104,7 +105,7 @@ test("a library that takes the connection for its options fails with an error th
   // The adapter of Prisma does this with all that is not a Pool.
   const prepared = participant.prepare(
     "a",
-    (db) => increment(db).then(() => new Pool(db as object).query("select 1")),
+    (db) => increment(db).then(() => new pg.Pool(db as object).query("select 1")),
     never,
   );
 
@@ -125,7 +126,7 @@ test("the work can use savepoints, and the word commit in texts and comments", a
     String.raw`select 'C:\', 'a text of a user; end of the text'`,
   ];
   const work = async (db: PoolClient) => {
-    expect(db).toBeInstanceOf(Client);
+    expect(db).toBeInstanceOf(pg.Client);
     for (const text of texts) await db.query(text);
   };
 
@@ -170,7 +171,7 @@ test("the work cannot release its connection, or use it after its end", async ()
 
 /** Sends SQL past the view that the work gets. */
 const bypass = (db: PoolClient, text: string) =>
-  Reflect.apply(Reflect.get(Client.prototype, "query"), db, [text]) as Promise<unknown>;
+  Reflect.apply(Reflect.get(pg.Client.prototype, "query"), db, [text]) as Promise<unknown>;
 
 test.each([
   "commit",

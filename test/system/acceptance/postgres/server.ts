@@ -8,7 +8,8 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { Pool, type PoolConfig } from "pg";
+import type { Pool, PoolConfig } from "pg";
+import { pg } from "./pg.ts";
 import { onTestFinished } from "vitest";
 import { findPostgres, unprivilegedUser } from "../../../../bench/dbos/postgres.ts";
 
@@ -90,14 +91,14 @@ export class PostgresServer {
   /** Returns a pool that ends with the server. */
   pool(config: PoolConfig = {}): Pool {
     const defaults = { host: this.#folder, port: 5432, user: "postgres", database: "postgres" };
-    const pool = new Pool({ ...defaults, ...config });
+    const pool = new pg.Pool({ ...defaults, ...config });
     this.#pools.push(pool);
     return pool;
   }
 
   /** Runs statements on a new connection, and returns the first column if there is only one statement. */
   async column(text: string, database = "postgres"): Promise<unknown[]> {
-    const pool = new Pool({ connectionString: this.url(database) }).on("error", () => undefined);
+    const pool = new pg.Pool({ connectionString: this.url(database) }).on("error", () => undefined);
     try {
       const result = await pool.query<unknown[]>({ text, rowMode: "array" });
       return Array.isArray(result) ? [] : result.rows.map(([first]) => first);
