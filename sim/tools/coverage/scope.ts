@@ -81,7 +81,7 @@ export function canBeSimulated(path: string): boolean {
 /** The functions that the seeds need not call, by reason. Each entry is `FILE: NAME, NAME;`. The name `*` is a file that no seed loads. */
 const NOT_CALLED: Readonly<Record<string, string>> = {
   "only runs after a broken invariant": `
-    core/assert: InvariantViolation, unreachable; store/state/store: broadcast;
+    core/assert: InvariantViolation, unreachable; store/watch/state/handlers: broadcast;
     replicate/draft/diff: cannotHappen; replicate/definition/machine: #onMisfit; raft/node/supervisor: compare;`,
   "only checks options, or reports a wrong option or installation": `
     core/options: format; replicate/definition/definition: commandsRule, previous; raft/errors: cannotLoad; raft/node/node: close;

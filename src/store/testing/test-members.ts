@@ -15,7 +15,7 @@ import { MemoryDisk, memoryStorage } from "../../raft/storage/memory.ts";
 import { memoryTables } from "../../tables/memory.ts";
 import { MemoryNetwork } from "../../raft/transport/memory.ts";
 import { TestClock, type TestLoop } from "./test-clock.ts";
-import type { Pass } from "../releases/state.ts";
+import type { Pass } from "../releases/state/releases.ts";
 import type { ReleaseRecord } from "../releases/protocol.ts";
 
 export const MEMBERS: readonly { readonly id: string; readonly address: string }[] = [1, 2, 3].map(

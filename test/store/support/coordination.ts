@@ -10,8 +10,8 @@ import { JobDates } from "../../../src/store/jobs/member/dates.ts";
 import { JobAnswers } from "../../../src/store/jobs/member/answers.ts";
 import { Jobs } from "../../../src/store/jobs/state/jobs.ts";
 import { Keys } from "../../../src/store/keys/state/keys.ts";
-import { Leases, type Reference } from "../../../src/store/leases/state.ts";
-import { Locks } from "../../../src/store/locks/state.ts";
+import { Leases, type Reference } from "../../../src/store/leases/state/leases.ts";
+import { Locks } from "../../../src/store/locks/state/locks.ts";
 import type { Moment } from "../../../src/store/state/moment.ts";
 import { executeForJob } from "../../../src/store/keys/state/transactions.ts";
 import { UndoableTables } from "../../../src/store/state/undoable-tables.ts";
@@ -20,7 +20,7 @@ import type { JobCommand } from "../../../src/store/jobs/protocol/jobs.ts";
 import type { AcquireCommand, RequestId, RequestState } from "../../../src/store/locks/protocol.ts";
 import { LOST, OK } from "../../../src/store/protocol/results.ts";
 import { memoryTables } from "../../../src/tables/memory.ts";
-import { Releases } from "../../../src/store/releases/state.ts";
+import { Releases } from "../../../src/store/releases/state/releases.ts";
 
 export type AcquireOptions = Partial<Pick<AcquireCommand, "mode" | "permits" | "wait">>;
 

@@ -10,7 +10,7 @@ import { pageCodec, type FinishedJob } from "../../../../src/store/jobs/state/fi
 import { partCodec } from "../../../../src/store/jobs/state/journals.ts";
 import { JobRecords } from "../../../../src/store/jobs/state/records.ts";
 import type { UsedId } from "../../../../src/store/jobs/state/used-ids.ts";
-import { Releases } from "../../../../src/store/releases/state.ts";
+import { Releases } from "../../../../src/store/releases/state/releases.ts";
 import { plainCodec, versionedValueCodec } from "../../../../src/store/state/record-codecs.ts";
 import { UndoableTables } from "../../../../src/store/state/undoable-tables.ts";
 import type { StoreResult } from "../../../../src/store/protocol/commands.ts";

@@ -9,7 +9,7 @@ import type {
   QueueReport,
   SubscriptionInfo,
 } from "../protocol/jobs.ts";
-import type { Leases } from "../../leases/state.ts";
+import type { Leases } from "../../leases/state/leases.ts";
 import { lengthOfJob, type DeadLetters } from "../state/dead-letters.ts";
 import { hasStarted, type JournalEntry } from "../protocol/journals.ts";
 import { withDeath } from "../state/children.ts";

@@ -2,7 +2,7 @@
 
 import type { Notifier, Wait } from "../../../raft/interfaces/waiting.ts";
 import type { AnswerOfJobs, StoredDeadLetter, JobStatus, QueryForJobs } from "../protocol/jobs.ts";
-import type { Leases } from "../../leases/state.ts";
+import type { Leases } from "../../leases/state/leases.ts";
 import type { DeadLetters } from "../state/dead-letters.ts";
 import type { FinishedJobs } from "../state/finished.ts";
 import { keyOfJob, stateOf, type Job, type JobRecords } from "../state/records.ts";

@@ -14,7 +14,7 @@ import type { ValueCodec } from "../../../raft/interfaces/tables.ts";
 import { MAX_KEPT_BYTES, MAX_KEPT_JOBS } from "../protocol/jobs.ts";
 import type { FinishedState, JobStatus } from "../protocol/jobs.ts";
 import { Deadlines } from "../../state/deadlines.ts";
-import type { LeaseHolder } from "../../leases/state.ts";
+import type { LeaseHolder } from "../../leases/state/leases.ts";
 import type { Moment } from "../../state/moment.ts";
 import { lengthOfAll, plainCodec } from "../../state/record-codecs.ts";
 import type { Drafts, UndoableTables } from "../../state/undoable-tables.ts";

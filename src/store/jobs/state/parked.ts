@@ -16,7 +16,7 @@ import type { JobEnd } from "../protocol/jobs.ts";
 import type { Agenda } from "../../state/agenda.ts";
 import type { Moment } from "../../state/moment.ts";
 import { plainCodec } from "../../state/record-codecs.ts";
-import type { Releases } from "../../releases/state.ts";
+import type { Releases } from "../../releases/state/releases.ts";
 import type { UndoableTables } from "../../state/undoable-tables.ts";
 import type { Backlog } from "./backlog.ts";
 import { hasJobs } from "./ready.ts";

@@ -21,13 +21,13 @@ import { copyOf, lengthOf, MAX_VALUE_LENGTH, type StoredValue } from "../../prot
 import type { Budget, Chore, Times } from "../../state/budget.ts";
 import { Deadlines } from "../../state/deadlines.ts";
 import { Indexes, ROWS_TABLE, type RowReader } from "../../modules/state/indexes.ts";
-import type { Leases } from "../../leases/state.ts";
+import type { Leases } from "../../leases/state/leases.ts";
 import { timeAfter, type Moment } from "../../state/moment.ts";
 import { keyOnlyCodec, plainCodec, versionedValueCodec } from "../../state/record-codecs.ts";
 import type { UndoableTables } from "../../state/undoable-tables.ts";
 import { WallTime } from "../../state/wall-time.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
-import type { Releases } from "../../releases/state.ts";
+import type { Releases } from "../../releases/state/releases.ts";
 
 /** A permanent key has none of the properties of an `Expiry`. */
 const PERMANENT = {};

@@ -31,7 +31,7 @@ import { expiryIn } from "../../keys/protocol/keys.ts";
 import { MAX_REASON_LENGTH } from "../../jobs/protocol/jobs.ts";
 import { lastMigrationOf, lastPassed, readRow, rowToStore } from "../protocol/rows.ts";
 import type { RowType } from "../protocol/rows.ts";
-import type { Releases } from "../../releases/state.ts";
+import type { Releases } from "../../releases/state/releases.ts";
 
 /** Maximum size of a command's reads, writes and jobs. It keeps the log entry, including the result, below a member's limit of 8 MiB. */
 const MAX_BYTES = 4 * 2 ** 20;

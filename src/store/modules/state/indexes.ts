@@ -32,7 +32,7 @@ import type { VersionedValue } from "../../protocol/results.ts";
 import { endOfPrefix, isStoredText, lengthOf, prefixIn } from "../../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../../protocol/values.ts";
 import { plainCodec, versionedValueCodec } from "../../state/record-codecs.ts";
-import type { Releases } from "../../releases/state.ts";
+import type { Releases } from "../../releases/state/releases.ts";
 import type { UndoableTables } from "../../state/undoable-tables.ts";
 
 export interface Index extends IndexInfo {

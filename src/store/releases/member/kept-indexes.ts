@@ -18,7 +18,7 @@ import {
 } from "../../modules/protocol/rows.ts";
 import { fromStored, type StoredValue } from "../../protocol/values.ts";
 import { entriesOf, type Index } from "../../modules/state/indexes.ts";
-import type { Releases } from "../state.ts";
+import type { Releases } from "../state/releases.ts";
 
 /** Maximum number of changes that are tried in one turn, and that wait for it. Beyond that, the dry run is repeated. */
 const CHANGES_PER_TURN = 500;

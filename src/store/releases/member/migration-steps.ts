@@ -16,7 +16,7 @@ import type { GetAnswer, KeyEntry, RangeAnswer } from "../../protocol/results.ts
 import { inspectRow, passedBy } from "../../modules/protocol/rows.ts";
 import { endOfPrefix, lengthOf } from "../../protocol/values.ts";
 import type { Index, Indexes } from "../../modules/state/indexes.ts";
-import { startOf, type Pass, type Releases } from "../state.ts";
+import { startOf, type Pass, type Releases } from "../state/releases.ts";
 import type { Runner } from "../../modules/member/context.ts";
 import type { StoreQuery } from "../../member/state-machine.ts";
 import { movedBy } from "./kept-indexes.ts";

@@ -14,7 +14,7 @@ import { RELEASE_KEY, releaseOf, releaseRule } from "../protocol.ts";
 import type { Release, ReleaseRecord } from "../protocol.ts";
 import type { GetAnswer, RangeAnswer } from "../../protocol/results.ts";
 import { endOfPrefix } from "../../protocol/values.ts";
-import type { Releases } from "../state.ts";
+import type { Releases } from "../state/releases.ts";
 import { Check, describeFinding, reportRule, type Report } from "./check.ts";
 import { KeptIndexes } from "./kept-indexes.ts";
 import { questionRule, readingRule, type Question, type Reading } from "./samples.ts";

@@ -24,7 +24,7 @@ import { tablesOf, type Report } from "./check.ts";
 import { announcementIn, type Announcement, type OwnRelease, type Verdict } from "./own-release.ts";
 import { isExtension, splitIn, successorsIn, type Instance } from "./plan.ts";
 import { readingOf } from "./samples.ts";
-import type { Pass } from "../state.ts";
+import type { Pass } from "../state/releases.ts";
 
 /** Time in milliseconds for which the call of a new command, or the decision of an operator, counts. */
 const WISH_MS = 10_000;

@@ -2,7 +2,7 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
 import { STORE_BOUNDS } from "../../../../src/store/protocol/bounds.ts";
-import type { Reference } from "../../../../src/store/leases/state.ts";
+import type { Reference } from "../../../../src/store/leases/state/leases.ts";
 import { Coordination } from "../../support/coordination.ts";
 
 test("at most 20,000 things belong to a lease", async () => {

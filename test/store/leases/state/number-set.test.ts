@@ -1,7 +1,11 @@
 import * as fc from "fast-check";
 import { expect, test } from "vitest";
-import { hasNumber, withNumbers, withoutLowestGap } from "../../../../src/store/leases/state.ts";
-import type { NumberSet } from "../../../../src/store/leases/state.ts";
+import {
+  hasNumber,
+  withNumbers,
+  withoutLowestGap,
+} from "../../../../src/store/leases/state/leases.ts";
+import type { NumberSet } from "../../../../src/store/leases/state/leases.ts";
 
 const numbers = Array.from({ length: 20 }, (_, number) => number);
 

@@ -1,14 +1,14 @@
 /** The active release, and the migrations that have begun. `member/releases/plan.ts` decides when another release follows. */
 
-import type { StateTable, Tables } from "../../raft/interfaces/tables.ts";
-import type { StoreCommand } from "../protocol/commands.ts";
-import { migrationMarkOf, missingIn, newMigrationsIn } from "./protocol.ts";
-import type { BegunMigration, MigrationInfo, ReleaseRecord } from "./protocol.ts";
-import type { Moment } from "../state/moment.ts";
-import { plainCodec } from "../state/record-codecs.ts";
-import type { VersionedValue } from "../protocol/results.ts";
-import { lastPassed } from "../modules/protocol/rows.ts";
-import { prefixIn } from "../protocol/values.ts";
+import type { StateTable, Tables } from "../../../raft/interfaces/tables.ts";
+import type { StoreCommand } from "../../protocol/commands.ts";
+import { migrationMarkOf, missingIn, newMigrationsIn } from "../protocol.ts";
+import type { BegunMigration, MigrationInfo, ReleaseRecord } from "../protocol.ts";
+import type { Moment } from "../../state/moment.ts";
+import { plainCodec } from "../../state/record-codecs.ts";
+import type { VersionedValue } from "../../protocol/results.ts";
+import { lastPassed } from "../../modules/protocol/rows.ts";
+import { prefixIn } from "../../protocol/values.ts";
 
 /** The progress of a migration. The pass of a table's last migration also does the work of the earlier ones. */
 export interface Pass extends Omit<MigrationInfo, "module" | "table"> {

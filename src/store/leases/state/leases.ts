@@ -4,19 +4,19 @@
  * lease's deadline.
  */
 
-import type { LogIndex } from "../../core/types.ts";
-import type { StateTable } from "../../raft/interfaces/tables.ts";
-import type { StoreBounds } from "../protocol/bounds.ts";
-import type { Sender } from "../protocol/commands.ts";
-import type { AnswerOfLeases, GrantLeaseCommand, LeaseInfo, LeaseQuery } from "./protocol.ts";
-import type { Budget } from "../state/budget.ts";
-import { Deadlines, type Deadline } from "../state/deadlines.ts";
-import { appendTo, removeFrom } from "../state/linked-records.ts";
-import type { LinkedList, Links, Relink } from "../state/linked-records.ts";
-import { timeAfter, type Moment } from "../state/moment.ts";
-import { plainCodec } from "../state/record-codecs.ts";
-import type { UndoableTables } from "../state/undoable-tables.ts";
-import { atLimit } from "../../raft/util/bounds.ts";
+import type { LogIndex } from "../../../core/types.ts";
+import type { StateTable } from "../../../raft/interfaces/tables.ts";
+import type { StoreBounds } from "../../protocol/bounds.ts";
+import type { Sender } from "../../protocol/commands.ts";
+import type { AnswerOfLeases, GrantLeaseCommand, LeaseInfo, LeaseQuery } from "../protocol.ts";
+import type { Budget } from "../../state/budget.ts";
+import { Deadlines, type Deadline } from "../../state/deadlines.ts";
+import { appendTo, removeFrom } from "../../state/linked-records.ts";
+import type { LinkedList, Links, Relink } from "../../state/linked-records.ts";
+import { timeAfter, type Moment } from "../../state/moment.ts";
+import { plainCodec } from "../../state/record-codecs.ts";
+import type { UndoableTables } from "../../state/undoable-tables.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** The kinds of references, in the order in which the end of a lease releases them. */
 export const KINDS = ["key", "lock", "worker"] as const;

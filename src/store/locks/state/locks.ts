@@ -3,9 +3,9 @@
  * request. The queue of a lock is a linked list of records, so each step takes constant time, however many requests wait.
  */
 
-import type { LogIndex } from "../../core/types.ts";
-import type { StateTable } from "../../raft/interfaces/tables.ts";
-import { runSteps, type Steps } from "../../raft/util/promises.ts";
+import type { LogIndex } from "../../../core/types.ts";
+import type { StateTable } from "../../../raft/interfaces/tables.ts";
+import { runSteps, type Steps } from "../../../raft/util/promises.ts";
 import type {
   AcquireCommand,
   LockEntry,
@@ -13,15 +13,15 @@ import type {
   LockQuery,
   RequestId,
   RequestState,
-} from "./protocol.ts";
-import type { Agenda } from "../state/agenda.ts";
-import type { Leases } from "../leases/state.ts";
-import { appendTo, removeFrom } from "../state/linked-records.ts";
-import type { LinkedList, Links, Relink } from "../state/linked-records.ts";
-import type { Moment } from "../state/moment.ts";
-import { plainCodec } from "../state/record-codecs.ts";
-import type { UndoableTables } from "../state/undoable-tables.ts";
-import { atLimit } from "../../raft/util/bounds.ts";
+} from "../protocol.ts";
+import type { Agenda } from "../../state/agenda.ts";
+import type { Leases } from "../../leases/state/leases.ts";
+import { appendTo, removeFrom } from "../../state/linked-records.ts";
+import type { LinkedList, Links, Relink } from "../../state/linked-records.ts";
+import type { Moment } from "../../state/moment.ts";
+import { plainCodec } from "../../state/record-codecs.ts";
+import type { UndoableTables } from "../../state/undoable-tables.ts";
+import { atLimit } from "../../../raft/util/bounds.ts";
 
 /** A lock that is held. A free lock has no record. */
 export interface Lock extends LinkedList {
