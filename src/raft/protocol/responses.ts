@@ -205,15 +205,10 @@ function packItem(item: NodeItem): unknown {
   if (item.type !== "failed") return item;
   if (item.error === SHED) return [LATE, item.id];
   const { code, message, outcome, leader, cause } = item.error;
-  return {
-    type: "failed",
-    id: item.id,
-    code,
-    message,
-    outcome,
-    leader,
-    refusal: textOfRefusal(cause),
-  };
+  const failed = { type: "failed", id: item.id, code, message, outcome, leader };
+  const refusal = textOfRefusal(cause);
+  // Even an empty field would change the bytes of all other failures.
+  return refusal === undefined ? failed : { ...failed, refusal };
 }
 
 /** Returns `undefined` unless `cause` is a `Refusal` that can be sent. The message of the error still has its code then. */
