@@ -515,7 +515,7 @@ test("the error of a server with the default of max_prepared_transactions says w
 });
 
 test("postgresParticipant refuses anything but a pool", () => {
-  for (const wrong of [new Client(), {}, undefined]) {
+  for (const wrong of [new pg.Client(), {}, undefined]) {
     expect(() => postgresParticipant(wrong as never)).toThrow(
       expect.objectContaining({ code: "RAFT_INVALID_OPTION" }),
     );
