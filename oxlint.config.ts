@@ -100,6 +100,30 @@ export default defineConfig({
         "vitest/valid-expect": ["error", { maxArgs: 2 }],
       },
     },
+    {
+      // These are programs of users and maintainers, which no simulator runs.
+      files: ["examples/**", "deploy/**", "scripts/**"],
+      rules: {
+        "eslint/no-console": "off",
+        "eslint/no-restricted-globals": "off",
+        "eslint/no-restricted-properties": "off",
+      },
+    },
+    {
+      files: ["examples/**"],
+      rules: {
+        // The frameworks demand these.
+        "import/no-default-export": "off",
+        "import/no-unassigned-import": "off",
+        "typescript/no-extraneous-class": "off",
+        // An example keeps its helpers where they are read, and names the arguments that its reader can use.
+        "unicorn/consistent-function-scoping": "off",
+        "eslint/no-unused-vars": ["error", { args: "none" }],
+        // `node:test` passes `t` to each nested test, and its hooks end loops.
+        "eslint/no-shadow": ["error", { allow: ["t"] }],
+        "eslint/no-unmodified-loop-condition": "off",
+      },
+    },
     ...layerOverrides(),
   ],
 });

@@ -9,7 +9,7 @@ export const PACKAGE_FOLDER: string = dirname(
   createRequire(import.meta.url).resolve("quorate/package.json"),
 );
 
-/** Returns the path of a built module of this folder, such as `core/main.js`. `PROGRAMS` in `scripts/bundle.mjs` must list it. */
+/** Returns the path of a built module of this folder, such as `core/main.js`. `PROGRAMS` in `scripts/bundle.ts` must list it. */
 export function programPath(name: string): string {
   return fileURLToPath(new URL(`./${name}`, import.meta.url));
 }

@@ -55,7 +55,7 @@ export async function backUp(db: Client, client: S3Client, Bucket: string, keep 
   const isOlder = (name: string) => NAME.exec(name)?.[1] === clusterUid && name < Key;
   for await (const { Contents = [] } of paginateListObjectsV2({ client }, { Bucket }))
     older.push(...Contents.map((each) => each.Key ?? "").filter(isOlder));
-  for (const name of older.sort().reverse().slice(keep - 1))
+  for (const name of older.toSorted().toReversed().slice(keep - 1))
     await client.send(new DeleteObjectCommand({ Bucket, Key: name }));
   return Key;
 }

@@ -101,6 +101,9 @@ const FEATURE = /^src\/store\/(?:keys|leases|locks|watch|modules|releases|jobs)\
 const isIn = (path: string, name: string): boolean =>
   path.replace(FEATURE, "src/store/$1/").startsWith(name);
 
+const specifierOf = (folder: string, path: string): string =>
+  posix.relative(folder, path).replace(/^(?!\.\.\/)/, "./");
+
 interface Layer {
   readonly name: string;
   readonly values: readonly string[];
@@ -147,13 +150,11 @@ export function layerOverrides(): OxlintOverride[] {
           const some = paths.filter((path) => values.has(path) || types.has(path));
           return some.length === paths.length ? `${other}/*` : some;
         });
-        const specifierOf = (path: string): string =>
-          posix.relative(folder, path).replace(/^(?!\.\.\/)/, "./");
         const message = `See scripts/layers.ts for what ${layer.name} may import.`;
-        const group = ["./**", "../**", ...allowed.map((path) => `!${specifierOf(path)}`)];
+        const group = ["./**", "../**", ...allowed.map((path) => `!${specifierOf(folder, path)}`)];
         // A second pattern would not work, because in oxlint 1.101 an exception in one pattern holds for all.
         const paths = [...types.difference(values)].map((path) => ({
-          name: specifierOf(path),
+          name: specifierOf(folder, path),
           allowTypeImports: true,
           message,
         }));

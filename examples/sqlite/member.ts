@@ -10,7 +10,7 @@ export async function startMember(versions: readonly Version[]) {
   const { ID: id = "n1", PEERS = "n1=127.0.0.1:7301", JOIN, DATA = `data/${id}`, QUOTA_MIB } = process.env;
   const members = PEERS.split(",")
     .map((peer) => peer.split("="))
-    .map(([id, address]) => ({ id, address }));
+    .map(([name, address]) => ({ id: name, address }));
   // Inside the folder of the log, so that its lock and its quota cover the database.
   const machine = new SqliteStateMachine(join(DATA, "state"), versions);
   const node = await RaftNode.start({

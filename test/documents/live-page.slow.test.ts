@@ -2,6 +2,7 @@
 
 import { readFileSync } from "node:fs";
 import type { ServerResponse } from "node:http";
+import { stripTypeScriptTypes } from "node:module";
 import { runInNewContext } from "node:vm";
 import { chromium } from "playwright-core";
 import { expect, onTestFinished, test } from "vitest";
@@ -21,8 +22,8 @@ test("a live page recovers from a failed first query, and from the 502 of a prox
 }) => {
   skip(CHROMIUM === undefined, WHY_NOT);
   await using db = await testCluster();
-  const route = functionIn("examples/recipes/live.mjs", "async function live");
-  const live = runInNewContext(`(${route})`, { db, AbortController }) as Live;
+  const route = functionIn("examples/recipes/live.ts", "async function live");
+  const live = runInNewContext(`(${stripTypeScriptTypes(route)})`, { db, AbortController }) as Live;
   const answers: ((response: ServerResponse) => unknown)[] = [
     (response) => live(response, "a", () => db.get("")).catch(() => response.destroy()),
     (response) => response.writeHead(502).end(),

@@ -30,7 +30,7 @@ const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
 const readme = textOf("README.md");
 const machines = guideText("state-machine", "raft-clients", "test-state-machine");
 const jobs = guideText("jobs", "cron");
-const exampleOf = (name: string): string => textOf(`examples/${name}.mjs`);
+const exampleOf = (name: string): string => textOf(`examples/${name}.ts`);
 const filesIn = (folder: string): readonly string[] =>
   readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
     // An example can have been installed and built.
@@ -78,18 +78,24 @@ function readmeProgram(text: string): string {
 }
 
 test("each example is linked, and a program that follows the link to an example is a part of it", () => {
-  const quote = /\]\((?:\.\.\/)*examples\/([\w/-]+)\.mjs\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
+  const quote =
+    /\]\((?:\.\.\/)*examples\/((?:patterns\/|recipes\/)?[\w-]+)\.ts\)(?:.+\n)+\n```[jt]s\n([\s\S]*?)```/g;
   const quotes = documents.flatMap((document) => [...textOf(document).matchAll(quote)]);
   for (const [, name = "", program = ""] of quotes) {
-    // The examples run without a compiler, so they have no types. A quote can leave out what follows the imports.
+    // A quote can leave out what follows the imports.
     const parts = withoutTypes(program).split(/(?<=^import .*\n)(?!import )/m);
     for (const part of parts) expect(withoutTypes(exampleOf(name))).toContain(part);
   }
   const linked = documents.flatMap(
-    (document) => textOf(document).match(/examples\/[\w/-]+\.mjs(?=\))/g) ?? [],
+    (document) =>
+      textOf(document).match(/examples\/(?:patterns\/|recipes\/)?[\w-]+\.ts(?=\))/g) ?? [],
   );
   expect(new Set(linked)).toEqual(
-    new Set(filesIn("examples").filter((path) => path.endsWith(".mjs"))),
+    new Set(
+      filesIn("examples").filter((path) =>
+        /^examples\/(?:patterns\/|recipes\/)?[\w-]+\.ts$/.test(path),
+      ),
+    ),
   );
 });
 
@@ -123,33 +129,33 @@ test("each row of figures in the README is a part of a row on the page of figure
 test("the example of a counter prints what its guide says, and continues after a restart", async () => {
   const [, output = ""] = /^```\n(entry .*\n)```/m.exec(machines) ?? [];
   const folder = workingFolder();
-  const first = await outputOfFile("examples/counter.mjs", folder);
+  const first = await outputOfFile("examples/counter.ts", folder);
   expect(first.replace(/\d+/, "0")).toBe(output.replace(/\d+/, "0"));
-  expect(await outputOfFile("examples/counter.mjs", folder)).toMatch(/total 10; read back: 10\n$/);
+  expect(await outputOfFile("examples/counter.ts", folder)).toMatch(/total 10; read back: 10\n$/);
 });
 
 test("the example of the store prints its keys", async () => {
-  expect(await outputOfFile("examples/store.mjs")).toMatch(
+  expect(await outputOfFile("examples/store.ts")).toMatch(
     /^hello; the stock: ok, at log index \d+\n$/,
   );
 });
 
 test("the example of a service's tests passes with node:test, and its process ends by itself", async () => {
-  expect(await outputOfFile("examples/test-service.mjs")).toMatch(/pass 2\n. fail 0\n/);
+  expect(await outputOfFile("examples/test-service.ts")).toMatch(/pass 2\n. fail 0\n/);
 });
 
 test("the example of scenarios loses a write, reads a stale value, interrupts a transfer, and plays Figure 8", async () => {
-  expect(await outputOfFile("examples/scenarios.mjs")).toMatch(
+  expect(await outputOfFile("examples/scenarios.ts")).toMatch(
     /interrupted transfer[^]*not safe on a majority/,
   );
 });
 
 test("the example of a waiting query receives its letter", async () => {
-  expect(await outputOfFile("examples/mailboxes.mjs")).toBe("ann has received: hello\n");
+  expect(await outputOfFile("examples/mailboxes.ts")).toBe("ann has received: hello\n");
 });
 
 test("the example of the core lets a server that was cut off catch up from a snapshot", async () => {
-  expect(await outputOfFile("examples/core-snapshots.mjs")).toMatch(
+  expect(await outputOfFile("examples/core-snapshots.ts")).toMatch(
     /^c restores a total of \d+\na has 25\nb has 25\nc has 25\nc restarts, and its first task is to restore\n$/,
   );
 });
@@ -177,7 +183,7 @@ test("no guide and no file for deployments serves the health checks without limi
 });
 
 test("the example runs a cluster through WebSockets", async () => {
-  expect(await outputOfFile("examples/websocket.mjs")).toBe("n3 reads 5\n");
+  expect(await outputOfFile("examples/websocket.ts")).toBe("n3 reads 5\n");
 });
 
 test.each([
@@ -352,7 +358,7 @@ function startWorker(address: string, args: readonly string[]): Worker {
 
 test("the order service continues the jobs of a process that is killed", async () => {
   const address = await startStore();
-  const script = join(root, "dist", "readme-orders.mjs");
+  const script = join(root, "dist", "readme-orders.ts");
   // The same program with a shorter lease.
   const options = "{ endpoints: [$&], leaseTtlMs: 2_000 }";
   writeFileSync(script, exampleOf("orders").replace(/(?<=connect\()[^)]*/, options));
@@ -373,7 +379,7 @@ test("the order service continues the jobs of a process that is killed", async (
 });
 
 test("the example of a cron job runs its job, and ends after Ctrl-C", async () => {
-  const worker = startWorker(await startStore(), [join(root, "examples/cron.mjs")]);
+  const worker = startWorker(await startStore(), [join(root, "examples/cron.ts")]);
   await vi.waitFor(
     () => expect(worker.output).toMatch(/^the job runs with token \d+\n/),
     LONG_TIMEOUT_MS,
@@ -387,7 +393,7 @@ test("the documented cron job starts once per minute, although the leader change
   const [text = ""] =
     /^async function everyMinute[\s\S]*stopping\.signal.*/m.exec(exampleOf("cron")) ?? [];
   const program = runInThisContext(
-    `async (db, job, console, stopping, Date, setTimeout) => { ${text} }`,
+    `async (db, job, console, stopping, Date, setTimeout) => { ${withoutTypes(text)} }`,
   ) as (...environment: readonly unknown[]) => Promise<void>;
   const world = await World.start();
   const { clock } = world.cluster;
@@ -537,7 +543,7 @@ test("the documented simulation of a handler fails with the documented message, 
   // The run of this seed is short.
   expect(withoutNumbers(await simulationOf(run, 4))).toContain(withoutNumbers(message));
   const right = run
-    .replace("[]", "new Set()")
+    .replace("charges: []", "charges: new Set()")
     .replace("push", "add")
     .replace("charges.length", "charges.size");
   expect(await simulationOf(right, 4)).toBe("");
@@ -546,7 +552,7 @@ test("the documented simulation of a handler fails with the documented message, 
 /** Runs a program in this process. Its simulations use only this seed. Returns its output and, if it fails, the error. */
 async function simulationOf(text: string, seed: number): Promise<string> {
   // Each program needs its own name, because a module runs only once.
-  const script = join(root, "dist", `readme-simulation-${randomUUID()}.mjs`);
+  const script = join(root, "dist", `readme-simulation-${randomUUID()}.ts`);
   writeFileSync(script, text);
   vi.stubEnv("QUORATE_SEED", String(seed));
   const log = vi.spyOn(console, "log").mockReturnValue();
@@ -655,7 +661,7 @@ test("all npm scripts in the documents exist", () => {
 test("all tools in the documents exist", () => {
   const texts = documents.map(textOf).join("\n");
   const named = [...texts.matchAll(/npm run tool -- ([a-z-]+)/g)].map(([, name]) => name);
-  const known = textOf("scripts/tool.mjs").match(/(?<=^ {2}"?)[a-z-]+(?="?: \[)/gm);
+  const known = textOf("scripts/tool.ts").match(/(?<=^ {2}"?)[a-z-]+(?="?: \[)/gm);
   expect(new Set(named)).toEqual(new Set(known));
 });
 

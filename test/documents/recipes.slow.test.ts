@@ -53,5 +53,5 @@ test.each(programs)("the example %s prints its results", async (path) => {
 
   const { stdout } = await promisify(execFile)(process.execPath, [program], { env });
 
-  expect(stdout.trimEnd().split("\n")).toEqual(OUTPUTS[basename(path, ".mjs")]);
+  expect(stdout.trimEnd().split("\n")).toEqual(OUTPUTS[basename(path, ".ts")]);
 });

@@ -1,4 +1,4 @@
-/** Tests when `scripts/build.mjs` runs the compiler and which files it keeps, in a small project whose compiler and bundler only copy a file. */
+/** Tests when `scripts/build.ts` runs the compiler and which files it keeps, in a small project whose compiler and bundler only copy a file. */
 
 import { spawnSync } from "node:child_process";
 import {
@@ -35,15 +35,15 @@ async function smallProject() {
     utimesSync(join(folder, name), 0, 0);
   };
   const build = (): string => {
-    const { status, stdout } = spawnSync(process.execPath, [join(folder, "scripts/build.mjs")]);
+    const { status, stdout } = spawnSync(process.execPath, [join(folder, "scripts/build.ts")]);
     if (status !== 0) return "failed";
     return stdout.length > 0 ? `compiled ${readFileSync(program, "utf8")}` : "skipped";
   };
-  cpSync(new URL("../../scripts/build.mjs", import.meta.url), join(folder, "scripts/build.mjs"));
+  cpSync(new URL("../../scripts/build.ts", import.meta.url), join(folder, "scripts/build.ts"));
   write("node_modules/typescript/bin/tsc", COMPILER);
-  write("scripts/bundle.mjs", BUNDLER);
+  write("scripts/bundle.ts", BUNDLER);
   write("sim/playground/build.ts", "");
-  write("package.json", '{ "exports": {} }');
+  write("package.json", '{ "type": "module", "exports": {} }');
   return { folder, program, write, build };
 }
 

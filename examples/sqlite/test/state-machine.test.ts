@@ -122,7 +122,7 @@ test("the start refuses SQL that undoes earlier commands, fails a flush or depen
     "CREATE TEMP TABLE u (v)",
     "CREATE VIRTUAL TABLE u USING fts5(v)",
     "DELETE FROM _raft_metadata",
-    ...["PRAGMA foreign_keys = OFF", "COMMIT", "ATTACH ':memory:' AS a", "VACUUM", "ANALYZE"],
+    "PRAGMA foreign_keys = OFF", "COMMIT", "ATTACH ':memory:' AS a", "VACUUM", "ANALYZE",
     ...["last_insert_rowid()", "changes()", "total_changes()", "sqlite_version()", "* FROM pragma_optimize", "* FROM dbstat"].map(
       (what) => `SELECT ${what}`,
     ),

@@ -10,7 +10,7 @@ import { streamTransport } from "../../../src/raft/transport/tcp.ts";
 import type { Credentials } from "../../../src/raft/transport/authentication.ts";
 import type { Transport } from "../../../src/raft/interfaces/transport.ts";
 
-const example = new URL("../../../examples/websocket.mjs", import.meta.url).href;
+const example = new URL("../../../examples/websocket.ts", import.meta.url).href;
 const { dial, listenOn } = (await import(example)) as {
   dial: Dial;
   listenOn: (server: object) => Listen;

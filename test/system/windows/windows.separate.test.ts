@@ -1,7 +1,7 @@
 /** Runs the packed package with Node for Windows under Wine. Needs Linux on x64 and the npm registry: `npm run test:separate -- system/windows`. */
 
 import { randomBytes } from "node:crypto";
-import { existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { setTimeout as delay } from "node:timers/promises";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
@@ -181,7 +181,9 @@ test("quorate playground writes its page", async () => {
 });
 
 test("the example of testCluster passes", async () => {
-  const example = new WindowsNode("node_modules/quorate/examples/test-service.mjs");
+  // Node strips no types below node_modules.
+  cpSync(join(APP, "node_modules/quorate/examples"), join(APP, "examples"), { recursive: true });
+  const example = new WindowsNode("examples/test-service.ts");
 
   expect(await example.ends()).toMatch(/pass [1-9]/);
 });

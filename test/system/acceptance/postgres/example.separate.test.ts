@@ -1,4 +1,4 @@
-/** Runs examples/transfer.mjs against two real servers, with the tables of the guide. */
+/** Runs examples/transfer.ts against two real servers, with the tables of the guide. */
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
@@ -22,8 +22,8 @@ const pathOf = (path: string): string =>
   fileURLToPath(new URL(`../../../../${path}`, import.meta.url));
 
 /** A copy of the example in the folder in which `pg` is installed. */
-const EXAMPLE = join(import.meta.dirname, "transfer.copy.mjs");
-copyFileSync(pathOf("examples/transfer.mjs"), EXAMPLE);
+const EXAMPLE = join(import.meta.dirname, "transfer.copy.ts");
+copyFileSync(pathOf("examples/transfer.ts"), EXAMPLE);
 afterAll(() => rmSync(EXAMPLE));
 
 function startExample(env: Readonly<Record<string, string>>, ...args: readonly string[]) {

@@ -13,9 +13,9 @@ const example = join(root, "examples/sqlite");
 const scratch = mkdtempSync(join(tmpdir(), "quorate-sqlite-"));
 process.on("exit", () => rmSync(scratch, { recursive: true }));
 
-function npm(cwd, ...args) {
+function npm(cwd: string, ...args: readonly string[]): void {
   // On Windows, only a shell can start the command `npm`.
-  const { status } = spawnSync(process.execPath, [process.env.npm_execpath, ...args], {
+  const { status } = spawnSync(process.execPath, [process.env.npm_execpath ?? "", ...args], {
     cwd,
     stdio: "inherit",
   });
@@ -23,7 +23,7 @@ function npm(cwd, ...args) {
 }
 
 npm(root, "pack", "--silent", "--pack-destination", scratch);
-const tarball = join(scratch, readdirSync(scratch)[0]);
+const tarball = join(scratch, ...readdirSync(scratch));
 for (const old of ["dist", "node_modules/quorate"])
   rmSync(join(example, old), { recursive: true, force: true });
 npm(example, "install", "--no-save", "--no-audit", "--no-fund", tarball);

@@ -1,19 +1,19 @@
 // Tests a module in simulated clusters. It fails on purpose, because two buyers can both see a free seat.
-// Run it: node examples/simulate-module.mjs
+// Run it: node examples/simulate-module.ts
 
 import assert from "node:assert/strict";
 import { defineModule, table } from "quorate";
 import { simulate } from "quorate/sim";
 
 const seats = defineModule("seats", {
-  tables: { holds: table(), tickets: table() },
+  tables: { holds: table<string>(), tickets: table<number>() },
   commands: {
-    reserve({ holds, tickets }, seat, user) {
+    reserve({ holds, tickets }, seat: string, user: string) {
       holds.set(seat, user);
       tickets.set(`${seat}/${user}`, Date.now());
     },
   },
-  queries: { isFree: ({ holds }, seat) => !holds.has(seat) },
+  queries: { isFree: ({ holds }, seat: string) => !holds.has(seat) },
 });
 
 await simulate({

@@ -1,13 +1,14 @@
 // Tests the handler of a queue in simulated clusters. It fails on purpose, because the handler can charge a customer twice.
 // Then the simulator searches the shortest run that shows this, which takes a while.
-// Run it: node examples/simulate-jobs.mjs
+// Run it: node examples/simulate-jobs.ts
 
 import { simulate } from "quorate/sim";
+import type { Job } from "quorate";
 
 await simulate({
-  model: () => ({ charges: [] }),                                          // a fake of the bank
+  model: (): { charges: string[] } => ({ charges: [] }),                                          // a fake of the bank
   jobs: {
-    async invoice(job, tx, { model }) {
+    async invoice(job: Job<{ order: number }>, tx, { model }) {
       model.charges.push(job.idempotencyKey);                              // charges the card
       tx.put(`paid/${job.data.order}`, 1);
     },

@@ -1,6 +1,6 @@
 // Moves money between two PostgreSQL databases. It needs a cluster (npx quorate start), and their URLs in EAST and WEST: see docs/guides/two-phase.md.
-// Move 500 cents: node examples/transfer.mjs 500
-// Only finish the transfers of other processes, until you press Ctrl-C: node examples/transfer.mjs
+// Move 500 cents: node examples/transfer.ts 500
+// Only finish the transfers of other processes, until you press Ctrl-C: node examples/transfer.ts
 
 import { Pool } from "pg";
 import { connect, isRaftError } from "quorate";

@@ -1,9 +1,10 @@
 // An order service with a queue for each effect of an order. It needs a cluster: npx quorate start
-// Run workers: node examples/orders.mjs
-// Run workers, and place order 7: node examples/orders.mjs 7
+// Run workers: node examples/orders.ts
+// Run workers, and place order 7: node examples/orders.ts 7
 
 import { setTimeout } from "node:timers/promises";
 import { connect } from "quorate";
+import type { Job } from "quorate";
 
 const local = "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";    // the cluster of "npx quorate start"
 const db = connect(process.env.QUORATE_ENDPOINTS ?? local);
@@ -12,7 +13,7 @@ process.once("SIGINT", () => stopping.abort());
 
 for (const queue of ["mail", "invoice", "stock"]) await db.topic("order-placed").subscribe(queue);
 
-async function run(effect, job) {
+async function run(effect: string, job: Job) {
   console.log(effect, job.data, `attempt ${job.attempt}`);
   await setTimeout(5_000, undefined, { signal: job.signal });    // instead, send the mail or print the invoice here
 }

@@ -4,16 +4,16 @@
 import { defineModule, defineQueue, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
-const cleanup = defineQueue("delete-orders");
+const cleanup = defineQueue<string>("delete-orders");
 
 const shop = defineModule("shop", {
-  tables: { users: table(), orders: table() },
+  tables: { users: table<string>(), orders: table<number>() },
   commands: {
-    order({ users, orders }, user, id, cents) {
+    order({ users, orders }, user: string, id: string, cents: number) {
       if (!users.has(user)) throw new Error("the user does not exist");
       orders.set(`${user}/${id}`, cents);
     },
-    deleteUser({ users, enqueue }, user) {
+    deleteUser({ users, enqueue }, user: string) {
       users.delete(user);
       enqueue(cleanup, user);
     },

@@ -4,7 +4,7 @@
 
 import { cpSync, existsSync, readFileSync, rmSync, statSync } from "node:fs";
 import { dirname, join, posix, relative, resolve, sep } from "node:path";
-import { build } from "rolldown";
+import { build, type ChunkingContext, type OutputBundle, type PreRenderedChunk } from "rolldown";
 
 const FOLDER = "dist/bundles";
 const THREAD = "src/store/embed/thread-main.js";
@@ -39,34 +39,38 @@ const PAGES = [DASHBOARD, REPORT_PAGE];
 const FINDS_FILES = /^(?!\s*(?:\*|\/[/*])).*new URL\(["`][^"`]+["`], import\.meta\.url\)/m;
 
 const { exports, bin } = JSON.parse(readFileSync("package.json", "utf8"));
-const shipped = [...Object.values(exports).flatMap((entry) => entry.default ?? []), bin.quorate];
+const shipped = [
+  ...Object.values<{ default?: string }>(exports).flatMap((entry) => entry.default ?? []),
+  bin.quorate,
+];
 const entries = [...shipped.map((path) => posix.relative(FOLDER, path)), THREAD, REPORT];
 entries.push(...PROGRAMS);
 const roots = [...entries.filter((path) => !TOOLS.test(path)), SUPERVISOR, REPLICA];
 
-const pathOf = (id) => relative("dist", id).replaceAll(sep, "/");
-const findsFiles = (id) => existsSync(id) && FINDS_FILES.test(readFileSync(id, "utf8"));
+const pathOf = (id: string) => relative("dist", id).replaceAll(sep, "/");
+const findsFiles = (id: string) => existsSync(id) && FINDS_FILES.test(readFileSync(id, "utf8"));
 
 /** Modules share a bundle if the same roots import them. So a root loads only what it imports. Rolldown groups the other modules. */
-function groupOf(id, graph) {
+function groupOf(id: string, graph: ChunkingContext): string | undefined {
   if (entries.includes(pathOf(id))) return undefined;
   const importers = new Set([id]);
   // The loop also visits the modules that it adds.
   for (const each of importers)
-    for (const importer of graph.getModuleInfo(each).importers) importers.add(importer);
+    for (const importer of graph.getModuleInfo(each)?.importers ?? []) importers.add(importer);
   return roots.filter((path) => importers.has(resolve("dist", path))).join() || undefined;
 }
 
 /** A bundle gets the path of a module that finds files, or else of its largest module. Stack traces show this path. */
-function nameOf({ moduleIds, facadeModuleId }) {
+function nameOf({ moduleIds, facadeModuleId }: PreRenderedChunk): string {
   const files = moduleIds.filter((id) => existsSync(id));
   const [largest = facadeModuleId] = files.toSorted((a, b) => statSync(b).size - statSync(a).size);
   return pathOf(files.find(findsFiles) ?? largest ?? "dist/helpers.js").replace(/js$/, "bundle.js");
 }
 
 /** No module is imported for its side effects. Without `treeshake`, Rolldown keeps such imports, and esbuild would warn a service of each one. */
-function removeBareImports(files) {
+function removeBareImports(files: OutputBundle): void {
   for (const [name, file] of Object.entries(files)) {
+    if (file.type !== "chunk") continue;
     file.code = file.code.replaceAll(/^import "\..*\n/gm, "");
     if (file.code.trim() === "") delete files[name];
   }
@@ -119,7 +123,7 @@ const { output } = await build({
     comments: { jsdoc: false },
   },
 });
-for (const { fileName, moduleIds } of output)
+for (const { fileName, moduleIds } of output.filter((file) => file.type === "chunk"))
   for (const path of moduleIds.filter(findsFiles).map(pathOf))
     if (dirname(path) !== dirname(fileName))
       throw new Error(`${path} would not find its files from ${fileName}: make it an entry point`);

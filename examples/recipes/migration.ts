@@ -2,11 +2,13 @@
 import { defineModule, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
-const former = defineModule("bank", { tables: { accounts: table() } });
+type FormerAccount = { euros: number; plan: string };
+
+const former = defineModule("bank", { tables: { accounts: table<FormerAccount>() } });
 const db = await testCluster({ modules: [former] });
 await db.table(former, "accounts").put("ann", { euros: 7, plan: "free" });
 
-const accounts = table().migrate("to-cents", ({ euros, ...rest }) => ({
+const accounts = table<{ cents: number; plan: string }>().migrate("to-cents", ({ euros, ...rest }: FormerAccount) => ({
   ...rest,
   cents: 100 * euros,
 }));

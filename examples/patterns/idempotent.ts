@@ -4,10 +4,10 @@ import { defineModule, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
 const bank = defineModule("bank", {
-  tables: { balances: table(), answers: table() },
+  tables: { balances: table<number>(), answers: table<number>() },
   commands: {
     // The caller chooses `requestId`, for example in the header Idempotency-Key.
-    deposit({ balances, answers }, requestId, account, cents) {
+    deposit({ balances, answers }, requestId: string, account: string, cents: number) {
       const key = JSON.stringify([account, requestId]);
       if (answers.has(key)) return answers.get(key);
       const balance = (balances.get(account) ?? 0) + cents;

@@ -25,16 +25,18 @@ const PROGRAM = "dist/bundles/src/tools/cli/main.js";
 const STAMP = "dist/build.sha256";
 
 /** Returns the files in these folders that match `pattern`. */
-function filesIn(folders, pattern) {
+function filesIn(folders: readonly string[], pattern: RegExp): string[] {
   return folders
     .filter((folder) => existsSync(folder))
-    .flatMap((folder) => readdirSync(folder, { recursive: true }).map((name) => join(folder, name)))
+    .flatMap((folder) =>
+      readdirSync(folder, { recursive: true, encoding: "utf8" }).map((name) => join(folder, name)),
+    )
     .filter((path) => pattern.test(path) && !path.includes("node_modules"))
     .toSorted();
 }
 
 /** Returns a hash of the names and contents of these files. */
-function hashOf(files) {
+function hashOf(files: readonly string[]): string {
   const hash = createHash("sha256");
   for (const path of files)
     if (existsSync(path)) hash.update(`\0${path}\0`).update(readFileSync(path));
@@ -42,8 +44,10 @@ function hashOf(files) {
 }
 
 /** Returns the declarations that the entry points of the package import, directly or not. */
-function publicDeclarations() {
-  const entries = Object.values(JSON.parse(readFileSync("package.json", "utf8")).exports);
+function publicDeclarations(): Set<string> {
+  const entries = Object.values<{ types?: string }>(
+    JSON.parse(readFileSync("package.json", "utf8")).exports,
+  );
   const found = new Set(entries.flatMap(({ types }) => (types === undefined ? [] : join(types))));
   // The loop also visits the paths that it adds.
   for (const path of found) {
@@ -55,7 +59,7 @@ function publicDeclarations() {
 }
 
 /** Removes the files that do not belong into the package: the results of former sources, and declarations that users cannot import. */
-function removeUnused(folders) {
+function removeUnused(folders: readonly string[]): void {
   const declarations = publicDeclarations();
   for (const path of filesIn(folders, /\.\w+$/)) {
     const source = relative("dist", path);
@@ -65,7 +69,7 @@ function removeUnused(folders) {
 }
 
 /** Indents the declarations with tabs, like the bundles. Inferred types are deeply nested, so that makes the package smaller. */
-function compactDeclarations() {
+function compactDeclarations(): void {
   for (const path of publicDeclarations()) {
     const text = readFileSync(path, "utf8");
     writeFileSync(
@@ -76,7 +80,7 @@ function compactDeclarations() {
 }
 
 /** Runs a script, and ends the build if the script fails. */
-function run(...args) {
+function run(...args: readonly string[]): void {
   const { status } = spawnSync(process.execPath, args, { stdio: "inherit" });
   if (status !== 0) process.exit(status ?? 1);
 }
@@ -87,7 +91,7 @@ const assets = filesIn(FOLDERS, ASSETS);
 const sources = hashOf([
   ...settings,
   ...assets,
-  ...filesIn([...FOLDERS, MUTANTS, "scripts"], /\.(?:tsx?|json|mjs)$/),
+  ...filesIn([...FOLDERS, MUTANTS, "scripts"], /\.(?:tsx?|json)$/),
 ]);
 const built = FOLDERS.map((folder) => join("dist", folder));
 const stamp = () =>
@@ -100,7 +104,7 @@ if (!existsSync(STAMP) || readFileSync(STAMP, "utf8") !== stamp()) {
   for (const path of assets) cpSync(path, join("dist", path));
   removeUnused(built);
   compactDeclarations();
-  run("scripts/bundle.mjs");
+  run("scripts/bundle.ts");
   run("dist/sim/playground/build.js");
   chmodSync(PROGRAM, 0o755);
   writeFileSync(STAMP, stamp());

@@ -2,11 +2,12 @@
 // docs/guides/keys.md explains it.
 
 import { once } from "node:events";
-import { createServer, get } from "node:http";
+import { createServer, get, type ServerResponse } from "node:http";
+import type { AddressInfo } from "node:net";
 import { createInterface } from "node:readline";
 import { testCluster } from "quorate/testing";
 
-async function live(response, prefix, query) {
+async function live(response: ServerResponse, prefix: string, query: () => Promise<unknown>) {
   const closed = new AbortController();
   response.on("close", () => closed.abort());
   response.writeHead(200, { "content-type": "text/event-stream", "x-accel-buffering": "no" });
@@ -29,7 +30,8 @@ const server = createServer((_, response) =>
 await once(server.listen(0, "127.0.0.1"), "listening");
 
 // This part stands for the browser, and for other users who reserve seats.
-const [events] = await once(get(server.address()), "response");
+const { address, port } = server.address() as AddressInfo;
+const [events] = await once(get({ host: address, port }), "response");
 const seats = ["A1", "A2"];
 for await (const line of createInterface({ input: events })) {
   if (line === "") continue;

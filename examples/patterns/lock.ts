@@ -4,7 +4,7 @@ import { testCluster } from "quorate/testing";
 
 // This stands for the resource. It refuses a token that is lower than one it has seen.
 let highest = 0;
-function writeFile(text, token) {
+function writeFile(text: string, token: number) {
   if (token < highest) return console.log(`refused: ${text}`);
   highest = token;
   console.log(`written: ${text}`);

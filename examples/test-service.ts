@@ -1,5 +1,5 @@
 // Tests of a service, with three members in memory. They need no ports or files, and no real time passes.
-// Run them: node examples/test-service.mjs
+// Run them: node examples/test-service.ts
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -7,22 +7,22 @@ import { defineModule, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
 const seats = defineModule("seats", {                           // in a real test, import it from your service
-  tables: { holds: table() },
+  tables: { holds: table<string>() },
   commands: {
-    reserve({ holds, enqueue }, seat, user) {
+    reserve({ holds, enqueue }, seat: string, user: string) {
       if (holds.has(seat)) throw new Error("taken");
       holds.set(seat, user);
       enqueue("expiry", seat, { delayMs: 600_000 });
     },
-    expire: ({ holds }, seat) => holds.delete(seat),
+    expire: ({ holds }, seat: string) => holds.delete(seat),
   },
 });
 
 test("a seat is held for ten minutes, even if the leader crashes", async (t) => {
   const db = await testCluster({ modules: [seats] });
-  t.after(() => db.close());                                     // in TypeScript: await using db = ...
+  t.after(() => db.close());
   const shop = db.use(seats);
-  void db.queue("expiry").work(({ data }) => shop.expire(data));
+  void db.queue<string>("expiry").work(({ data }) => shop.expire(data));
 
   await shop.reserve("A1", "ann");
   await db.killLeader();

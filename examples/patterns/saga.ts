@@ -4,7 +4,7 @@ import { workflow } from "quorate";
 import { testCluster } from "quorate/testing";
 
 const db = await testCluster();
-const trips = db.queue("trips");
+const trips = db.queue<{ city: string }>("trips");
 
 // A real step calls another service, and passes `s.idempotencyKey` to it.
 void trips.work(workflow(async ({ city }, flow) => {
@@ -19,5 +19,5 @@ void trips.work(workflow(async ({ city }, flow) => {
 
 await trips.enqueue({ city: "Oslo" }, { id: "trip-7" });
 await db.advance(1_000);
-console.log("the trip is", (await trips.get("trip-7")).state);
+console.log("the trip is", (await trips.get("trip-7"))?.state);
 await db.close();

@@ -1,4 +1,4 @@
-// `node scripts/time-migration.mjs [BUILD]`: one member migrates 100 MB of rows, and the program prints the longest command meanwhile.
+// `node scripts/time-migration.ts [BUILD]`: one member migrates 100 MB of rows, and the program prints the longest command meanwhile.
 
 import { execFileSync } from "node:child_process";
 import { randomBytes, randomInt } from "node:crypto";
@@ -10,13 +10,13 @@ import { pathToFileURL } from "node:url";
 
 const ROWS = 50_000;
 const build = resolve(process.argv[2] ?? ".");
-const builds = new URL("../dist/bench/quorate/build.js", import.meta.url);
+const builds = new URL("../dist/bench/quorate/build.js", import.meta.url).href;
 const { embed } = await (await import(builds)).importFrom(build, "quorate");
 const folder = mkdtempSync(join(tmpdir(), "quorate-migration-"));
-const keyOf = (number) => String(number).padStart(6, "0");
+const keyOf = (number: number) => String(number).padStart(6, "0");
 
 /** Starts the member with a module whose table is `rows`. */
-async function start(name, rows) {
+async function start(name: string, rows: string) {
   const modules = pathToFileURL(join(folder, `${name}.mjs`));
   const code = `import { importFrom } from "${builds}";
     const { defineModule, table } = await importFrom(${JSON.stringify(build)}, "quorate");
@@ -26,12 +26,12 @@ async function start(name, rows) {
   const limits = { timeoutMs: 120_000, commandTimeoutMs: 30_000 };
   const db = await embed({ data: join(folder, "data"), modules, ...limits });
   await db.ready();
-  return [db, db.use((await import(modules)).shop).touch];
+  return [db, db.use((await import(modules.href)).shop).touch];
 }
 
 try {
   const [old] = await start("old", "table()");
-  const put = (row) =>
+  const put = (row: number) =>
     old.put(`shop/rows/${keyOf(row)}`, { text: randomBytes(1000).toString("hex") });
   for (let from = 0; from < ROWS; from += 200)
     await Promise.all(Array.from({ length: 200 }, (_, at) => put(from + at)));

@@ -9,7 +9,7 @@ const NOT_ACCEPTANCE = "**/{large-values.*,memory.*,s3.*,upgrade/**}";
 const TYPEDOC = ["typedoc@0.28.20", "typedoc-plugin-missing-exports@4.1.4", "typescript@6.0.3"];
 
 /** The purpose and the command of each tool. No word of a command contains a space. */
-const TOOLS = {
+const TOOLS: Readonly<Record<string, readonly [purpose: string, command: string]>> = {
   acceptance: [
     "kills and pauses the processes of applications",
     `node node_modules/vitest/vitest.mjs run --maxWorkers 1 --testTimeout 300000 --reporter verbose --silent=false test/system/acceptance --exclude ${NOT_ACCEPTANCE}`,
@@ -31,19 +31,20 @@ const TOOLS = {
   releases: ["deploys and rolls back edits under load", `${ISOLATED}/releases.mjs`],
   site: ["builds the site of the documents", "npx --yes vitepress@1.6.4 build docs"],
   soak: ["checks that services do not grow", "node dist/bench/soak/main.js"],
-  sqlite: ["tests examples/sqlite with the packed package", "node scripts/check-sqlite.mjs"],
+  sqlite: ["tests examples/sqlite with the packed package", "node scripts/check-sqlite.ts"],
 };
 
-const [name, ...given] = process.argv.slice(2);
-if (!Object.hasOwn(TOOLS, name)) {
+const [name = "", ...given] = process.argv.slice(2);
+const tool = Object.hasOwn(TOOLS, name) ? TOOLS[name] : undefined;
+if (tool === undefined) {
   console.error("usage: npm run tool -- NAME [arguments]\n");
   for (const [each, [purpose]] of Object.entries(TOOLS))
     console.error(`  ${each.padEnd(16)}${purpose}`);
   process.exit(2);
 }
 
-await import("./build.mjs");
-const [program, ...args] = TOOLS[name][1].split(" ");
+await import("./build.ts");
+const [program = "", ...args] = tool[1].split(" ");
 // On Windows, `npx` is a script of the shell.
 const shell = program === "npx" && process.platform === "win32";
 const child = spawn(program, [...args, ...given], { stdio: "inherit", shell });

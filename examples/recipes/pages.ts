@@ -3,7 +3,7 @@
 
 import { testCluster } from "quorate/testing";
 
-async function ordersOf(user, cursor) {
+async function ordersOf(user: string, cursor?: string) {
   const { entries, next } = await db.table("orders").range({
     prefix: `${encodeURIComponent(user)}/`,
     after: cursor ? Buffer.from(cursor, "base64url").toString() : undefined,
@@ -15,11 +15,11 @@ async function ordersOf(user, cursor) {
 }
 
 const db = await testCluster();
-const add = (user, number) => db.put(`orders/${user}/${String(number).padStart(8, "0")}`, number);
+const add = (user: string, number: number) => db.put(`orders/${user}/${String(number).padStart(8, "0")}`, number);
 for (let number = 1; number <= 45; number += 1) await add("ann", number);
 await add("bob", 46);
 
-let page;
+let page: Awaited<ReturnType<typeof ordersOf>> | undefined;
 do {
   page = await ordersOf("ann", page?.cursor);
   console.log(`orders ${page.orders[0]} to ${page.orders.at(-1)}`);

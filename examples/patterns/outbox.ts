@@ -3,8 +3,8 @@
 import { testCluster } from "quorate/testing";
 
 // This stands for the other system. Its first answer is lost.
-const seen = new Set();
-async function tellWarehouse(order, idempotencyKey) {
+const seen = new Set<string>();
+async function tellWarehouse(order: number, idempotencyKey: string) {
   if (seen.has(idempotencyKey)) return console.log(`the warehouse knows order ${order} already`);
   seen.add(idempotencyKey);
   console.log(`the warehouse ships order ${order}`);
@@ -12,7 +12,7 @@ async function tellWarehouse(order, idempotencyKey) {
 }
 
 const db = await testCluster();
-void db.queue("outbox").work((job) => tellWarehouse(job.data.order, job.idempotencyKey));
+void db.queue<{ order: number }>("outbox").work((job) => tellWarehouse(job.data.order, job.idempotencyKey));
 
 await db.transaction((tx) => {
   tx.put("orders/7", { product: "tea" });

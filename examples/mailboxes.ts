@@ -1,5 +1,5 @@
 // A query that waits until there is something to answer.
-// Run it: node examples/mailboxes.mjs
+// Run it: node examples/mailboxes.ts
 
 import { jsonCommand, jsonState, memoryStorage, Notifier, RaftNode, TcpTransport } from "quorate/raft";
 import { RaftClient, withClients } from "quorate/raft/client";
@@ -7,14 +7,14 @@ import { RaftClient, withClients } from "quorate/raft/client";
 const notifier = new Notifier();   // one for each state machine
 const mailboxes = jsonState({
   name: "mailboxes",
-  initial: { letters: new Map() },
+  initial: { letters: new Map<string, string>() },
   commands: {
-    send({ letters }, { to, text }) {
+    send({ letters }, { to, text }: { to: string; text: string }) {
       letters.set(to, text);
       notifier.notify(to);
     },
   },
-  query: ({ letters }, user) => letters.get(user) ?? notifier.wait(user),
+  query: ({ letters }, user: string) => letters.get(user) ?? notifier.wait(user),
 });
 
 const address = "127.0.0.1:7321";

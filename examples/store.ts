@@ -1,5 +1,5 @@
 // Starts the key-value store with one member, and uses it. Its data is in ./quorate-data.
-// Run it: node examples/store.mjs
+// Run it: node examples/store.ts
 
 import { embed } from "quorate";
 

@@ -3,10 +3,12 @@
 import { defineModule, table } from "quorate";
 import { testCluster } from "quorate/testing";
 
+type Order = { product: string; cents: number };
+
 const shop = defineModule("shop", {
-  tables: { orders: table() },
+  tables: { orders: table<Order>() },
   commands: {
-    place({ orders, publish }, id, product, cents) {
+    place({ orders, publish }, id: string, product: string, cents: number) {
       if (orders.has(id)) return;
       orders.set(id, { product, cents });
       publish("order-placed", { product, cents });
@@ -18,7 +20,7 @@ const db = await testCluster({ modules: [shop] });
 
 // The writes to `tx` take effect exactly once, so no order is counted twice.
 await db.topic("order-placed").subscribe("revenue");
-void db.queue("revenue").work(({ data }, tx) => void tx.increment(`revenue/${data.product}`, data.cents));
+void db.queue<Order>("revenue").work(({ data }, tx) => void tx.increment(`revenue/${data.product}`, data.cents));
 
 // Each instance reads the model from its own memory.
 const revenue = await db.table("revenue").cache();

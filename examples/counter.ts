@@ -1,5 +1,5 @@
 // Replicates a counter on three members in one process. Its data is in ./data/counter.
-// Run it: node examples/counter.mjs
+// Run it: node examples/counter.ts
 
 import { setTimeout } from "node:timers/promises";
 import { fileStorage, isRaftError, jsonCommand, jsonState, RaftNode, TcpTransport } from "quorate/raft";
@@ -9,7 +9,7 @@ const members = [1, 2, 3].map((n) => ({ id: `n${n}`, address: `127.0.0.1:${7200 
 const counter = () => jsonState({
   name: "counter",
   initial: { total: 0 },
-  commands: { add: (state, amount) => (state.total += amount) },
+  commands: { add: (state, amount: number) => (state.total += amount) },
 });
 
 const nodes = await Promise.all(members.map(({ id }) => RaftNode.start({
@@ -19,7 +19,7 @@ const nodes = await Promise.all(members.map(({ id }) => RaftNode.start({
 
 // The leader can change at any moment. A rejected call has no effect, so it is safe to repeat.
 // But a command that has thrown would throw again.
-async function retried(call) {
+async function retried<T>(call: () => Promise<T>): Promise<T> {
   for (let attempt = 1; ; attempt++) {
     try { return await call(); } catch (error) {
       if (!isRaftError(error) || error.outcome !== "rejected") throw error;

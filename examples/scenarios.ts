@@ -1,13 +1,14 @@
 // Four scripted failures: a lost write, a stale read, an interrupted transfer, and Figure 8 of the Raft paper.
-// Run it: node examples/scenarios.mjs
+// Run it: node examples/scenarios.ts
 
 import assert from "node:assert/strict";
 import { scenario } from "quorate/sim";
+import type { ScenarioMember } from "quorate/sim";
 
 const bank = {
   name: "bank",
   initial: { total: 0 },
-  commands: { deposit: (state, amount) => (state.total += amount) },
+  commands: { deposit: (state: { total: number }, amount: number) => (state.total += amount) },
 };
 
 await scenario({ stateMachine: bank, members: 3 }, async (cluster) => {
@@ -23,7 +24,7 @@ await scenario({ stateMachine: bank, members: 3 }, async (cluster) => {
 });
 console.log("a leader that is cut off cannot commit");
 
-const total = (state) => state.total;
+const total = (state: { total: number }) => state.total;
 
 await scenario({ stateMachine: bank }, async (cluster) => {
   const old = await cluster.leader();
@@ -61,7 +62,7 @@ console.log("an interrupted transfer loses no write");
 const tuning = { maxAppendBytes: 1, maxInflightAppends: 1 };
 
 await scenario({ stateMachine: bank, members: 5, tuning }, async (cluster) => {
-  const leads = (member) => member.status().role === "leader";
+  const leads = (member: ScenarioMember) => member.status().role === "leader";
 
   // (a) s1 copies a deposit only to s2.
   const s1 = await cluster.leader();
@@ -69,7 +70,7 @@ await scenario({ stateMachine: bank, members: 5, tuning }, async (cluster) => {
   await cluster.advance(100);
   const [s2, ...rest] = cluster.members.filter((member) => member !== s1);
   const before = s1.status().lastIndex;
-  const hasDeposit = (member) => member.status().lastIndex > before;
+  const hasDeposit = (member: ScenarioMember) => member.status().lastIndex > before;
   cluster.isolate(s1, s2);
   const outcome = s1.propose("deposit", 5).catch((error) => error.outcome);
   await cluster.advance(20);
@@ -79,6 +80,7 @@ await scenario({ stateMachine: bank, members: 5, tuning }, async (cluster) => {
   // (b) s5 wins, and stores another entry at the same index.
   await cluster.until(() => rest.some(leads));
   const s5 = rest.find(leads);
+  assert(s5);
   const [s3, s4] = rest.filter((member) => member !== s5);
   cluster.isolate(s5);
   await cluster.advance(20);
