@@ -2,9 +2,10 @@
 
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
-import { parseArgs } from "node:util";
+import { Command } from "commander";
 import { invocation, IS_PACKAGED } from "../sim/simulator/util/invocation.ts";
 import { parseInteger } from "../sim/simulator/util/parse-integer.ts";
+import { parseOptions } from "../sim/simulator/util/parse-options.ts";
 import type { Credentials } from "../src/index.ts";
 import { messageOf } from "../src/raft/errors.ts";
 import { withEnvironment } from "../src/raft/util/environment.ts";
@@ -213,35 +214,30 @@ export function optionsFrom(args: readonly string[]): Options | string {
 type Values = ReturnType<typeof valuesOf>;
 
 function valuesOf(args: readonly string[]) {
-  const text = { type: "string" } as const;
-  const flag = { type: "boolean", default: false } as const;
-  return parseArgs({
-    args: [...args],
-    options: {
-      all: flag,
-      only: text,
-      "state-machine": text,
-      rate: text,
-      against: text,
-      rtt: text,
-      endpoints: text,
-      "secret-file": text,
-      "tls-cert": text,
-      "tls-key": text,
-      "tls-ca": text,
-      clients: text,
-      seconds: text,
-      rounds: text,
-      kills: text,
-      entries: text,
-      orders: text,
-      "data-set": text,
-      "warm-up": text,
-      quick: flag,
-      report: { type: "string", default: "bench.html" },
-      json: flag,
-    },
-  }).values;
+  const command = new Command()
+    .option("--all", "", false)
+    .option("--only <list>")
+    .option("--state-machine <file>")
+    .option("--rate <n>")
+    .option("--against <folder>")
+    .option("--rtt <ms>")
+    .option("--endpoints <list>")
+    .option("--secret-file <file>")
+    .option("--tls-cert <file>")
+    .option("--tls-key <file>")
+    .option("--tls-ca <file>")
+    .option("--clients <n>")
+    .option("--seconds <n>")
+    .option("--rounds <n>")
+    .option("--kills <n>")
+    .option("--entries <n>")
+    .option("--orders <n>")
+    .option("--data-set <name>")
+    .option("--warm-up <factor>")
+    .option("--quick", "", false)
+    .option("--report <file>", "", "bench.html")
+    .option("--json", "", false);
+  return parseOptions(command, args);
 }
 
 function parse(args: readonly string[]): Options {
@@ -255,12 +251,12 @@ function parse(args: readonly string[]): Options {
     throw new Error(
       `--seconds takes a positive number up to ${MAX_SECONDS}, not ${values.seconds}`,
     );
-  const warmUpFactor = Number(values["warm-up"] ?? base.warmUpFactor);
+  const warmUpFactor = Number(values.warmUp ?? base.warmUpFactor);
   if (!(warmUpFactor > 0 && Number.isFinite(warmUpFactor)))
-    throw new Error(`--warm-up takes a positive number, not ${values["warm-up"]}`);
-  const data = DATA_SETS.find((name) => name === (values["data-set"] ?? base.data));
+    throw new Error(`--warm-up takes a positive number, not ${values.warmUp}`);
+  const data = DATA_SETS.find((name) => name === (values.dataSet ?? base.data));
   if (data === undefined)
-    throw new Error(`--data-set takes ${DATA_SETS.join(" or ")}, not ${values["data-set"]}`);
+    throw new Error(`--data-set takes ${DATA_SETS.join(" or ")}, not ${values.dataSet}`);
   const stateMachine = stateMachineFrom(values);
   const isSummary = !all && (only ?? against ?? stateMachine) === undefined;
   const plan: Plan = {
@@ -282,19 +278,19 @@ function parse(args: readonly string[]): Options {
 }
 
 function stateMachineFrom(values: Values): string | undefined {
-  if (values.rate !== undefined && values["state-machine"] === undefined)
+  if (values.rate !== undefined && values.stateMachine === undefined)
     throw new Error("--rate needs --state-machine");
   if (values.rate !== undefined && values.clients !== undefined)
     throw new Error(
       "--rate excludes --clients: the calls begin on time, however many are unanswered",
     );
-  if (values["state-machine"] === undefined) return undefined;
+  if (values.stateMachine === undefined) return undefined;
   const other = (["only", "all", "rtt", "endpoints"] as const).find((name) => values[name]);
   if (other !== undefined)
     throw new Error(`--state-machine starts three members of its own, and excludes --${other}`);
-  if (!existsSync(values["state-machine"]))
-    throw new Error(`--state-machine takes a file, but ${values["state-machine"]} does not exist`);
-  return resolve(values["state-machine"]);
+  if (!existsSync(values.stateMachine))
+    throw new Error(`--state-machine takes a file, but ${values.stateMachine} does not exist`);
+  return resolve(values.stateMachine);
 }
 
 /** A measurement must last many round trips. A warm-up gets less time, because it would always take its maximum. */
@@ -311,21 +307,23 @@ function forRoundTrip(plan: Plan, rttMs: number | undefined): Plan {
 /** `QUORATE_ENDPOINTS` does not count: a cluster gets this load only if the command line names it. */
 function runningFrom(values: Values): Endpoints | undefined {
   const firstOf = (...names: readonly (keyof Values)[]): string | undefined =>
-    names.find((name) => values[name] !== undefined);
+    names
+      .find((name) => values[name] !== undefined)
+      ?.replaceAll(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
   if (values.endpoints === undefined) {
-    const unused = firstOf("secret-file", "tls-cert", "tls-key", "tls-ca");
+    const unused = firstOf("secretFile", "tlsCert", "tlsKey", "tlsCa");
     if (unused !== undefined) throw new Error(`--${unused} needs --endpoints`);
     return undefined;
   }
-  const local = firstOf("rtt", "against", "kills", "entries", "orders", "data-set");
+  const local = firstOf("rtt", "against", "kills", "entries", "orders", "dataSet");
   if (local !== undefined)
     throw new Error(`--${local} is for clusters that the benchmark starts, not for --endpoints`);
   const { env } = process;
   const { secret, tls } = credentialsFrom({
-    secretFile: values["secret-file"],
-    tlsCert: values["tls-cert"] ?? env["QUORATE_TLS_CERT"],
-    tlsKey: values["tls-key"] ?? env["QUORATE_TLS_KEY"],
-    tlsCa: values["tls-ca"] ?? env["QUORATE_TLS_CA"],
+    secretFile: values.secretFile,
+    tlsCert: values.tlsCert ?? env["QUORATE_TLS_CERT"],
+    tlsKey: values.tlsKey ?? env["QUORATE_TLS_KEY"],
+    tlsCa: values.tlsCa ?? env["QUORATE_TLS_CA"],
   });
   const texts = tls && { cert: String(tls.cert), key: String(tls.key), ca: String(tls.ca) };
   const credentials = withEnvironment({ secret, tls: texts });

@@ -1,10 +1,11 @@
 /** The options of `npm run sim` and their validation. */
 
-import { parseArgs } from "node:util";
+import { Command } from "commander";
 import { profileOf, PROFILES, type Profile } from "../schedule/schedule.ts";
 import { scheduleOf, type SeedTask } from "./seed-run.ts";
 import { invocation } from "../util/invocation.ts";
 import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../util/parse-integer.ts";
+import { parseOptions } from "../util/parse-options.ts";
 import { mustBeFolder, mustBeWritable } from "../util/writable.ts";
 
 export const USAGE: string = `usage: ${invocation("sim", "[options]")}
@@ -83,30 +84,27 @@ const SEED_OPTIONS = [
 
 /** Parses and validates the options. Throws if one is invalid. */
 export function optionsFrom(args: readonly string[]): Options {
-  const { values, tokens } = parseArgs({
-    tokens: true,
-    args: [...args],
-    options: {
-      runs: { type: "string" },
-      time: { type: "string" },
-      bug: { type: "string" },
-      seed: { type: "string" },
-      shard: { type: "string" },
-      nodes: { type: "string" },
-      profile: { type: "string" },
-      seconds: { type: "string" },
-      rate: { type: "string" },
-      workers: { type: "string", default: String(DEFAULT_WORKERS) },
-      json: { type: "boolean", default: false },
-      schedule: { type: "string" },
-      report: { type: "string" },
-      history: { type: "string" },
-      shrink: { type: "string", default: "60" },
-      out: { type: "string", default: "sim-failures" },
-    },
-  });
+  const command = new Command()
+    .option("--runs <n>")
+    .option("--time <n>")
+    .option("--bug <name>")
+    .option("--seed <n>")
+    .option("--shard <i/n>")
+    .option("--nodes <n>")
+    .option("--profile <name>")
+    .option("--seconds <n>")
+    .option("--rate <n>")
+    .option("--workers <n>", "", String(DEFAULT_WORKERS))
+    .option("--json", "", false)
+    .option("--schedule <file>")
+    .option("--report <file>")
+    .option("--history <file>")
+    .option("--shrink <n>", "", "60")
+    .option("--out <dir>", "", "sim-failures");
+  const values = parseOptions(command, args);
   const { schedule, report, history, out, bug } = values;
-  if (bug !== undefined && tokens.length > 1) throw new RangeError("--bug takes no other options");
+  if (bug !== undefined && args.filter((arg) => arg.startsWith("--")).length > 1)
+    throw new RangeError("--bug takes no other options");
   if (schedule !== undefined) {
     const unused = SEED_OPTIONS.filter((name) => values[name] !== undefined).map(
       (name) => `--${name}`,

@@ -7,10 +7,11 @@ import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
 import { join } from "node:path";
 import { text } from "node:stream/consumers";
-import { parseArgs } from "node:util";
+import { Command } from "commander";
 import { Worker } from "node:worker_threads";
 import { messageOf } from "../../../src/raft/errors.ts";
 import { parseInteger } from "../../simulator/util/parse-integer.ts";
+import { parseOptions } from "../../simulator/util/parse-options.ts";
 import { scratchFolder } from "../../simulator/util/scratch.ts";
 import type { Habits, Task } from "./member.ts";
 
@@ -109,14 +110,11 @@ function compare(
 }
 
 function optionsFrom(args: readonly string[]): Options {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      seed: { type: "string", default: "1" },
-      commands: { type: "string", default: "2000" },
-      every: { type: "string", default: "400" },
-    },
-  });
+  const command = new Command()
+    .option("--seed <n>", "", "1")
+    .option("--commands <n>", "", "2000")
+    .option("--every <n>", "", "400");
+  const values = parseOptions(command, args);
   return {
     seed: parseInteger("seed", values.seed, 0, Number.MAX_SAFE_INTEGER),
     commands: parseInteger("commands", values.commands, 1, 100_000_000),

@@ -3,9 +3,10 @@
  * violated; 1: a property was violated, and the output shows the shortest path to it; 2: bad usage.
  */
 
-import { parseArgs } from "node:util";
+import { Command } from "commander";
 import { messageOf } from "../../../src/raft/errors.ts";
 import { parseInteger } from "../../simulator/util/parse-integer.ts";
+import { parseOptions } from "../../simulator/util/parse-options.ts";
 import { explore, type Exploration } from "./explore.ts";
 import { exploreBootstrap } from "./bootstrap.ts";
 import { storyOf } from "./story.ts";
@@ -81,17 +82,14 @@ function main(args: readonly string[]): number {
 }
 
 function mainOfBootstrap(args: readonly string[]): number {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      discover: { type: "boolean", default: false },
-      bootstrap: { type: "string", default: "" },
-      crashes: { type: "string", default: "1" },
-      wipes: { type: "string", default: "0" },
-      attempts: { type: "string", default: "2" },
-      "max-states": { type: "string", default: "5000000" },
-    },
-  });
+  const command = new Command()
+    .option("--discover", "", false)
+    .option("--bootstrap <lists>", "", "")
+    .option("--crashes <n>", "", "1")
+    .option("--wipes <n>", "", "0")
+    .option("--attempts <n>", "", "2")
+    .option("--max-states <n>", "", "5000000");
+  const values = parseOptions(command, args);
   if (!/^[a-h]+(\/[a-h]+)*(,[a-h]+(\/[a-h]+)*){0,7}$/.test(values.bootstrap))
     throw new TypeError(`--bootstrap must be lists such as abc,abc,abc, not ${values.bootstrap}`);
   const setup = {
@@ -101,7 +99,7 @@ function mainOfBootstrap(args: readonly string[]): number {
     attempts: parseBound("attempts", values.attempts),
     discover: values.discover,
   };
-  const maxStates = parseInteger("max-states", values["max-states"], 1, 16_000_000);
+  const maxStates = parseInteger("max-states", values.maxStates, 1, 16_000_000);
   const { states, isWhole, bootstrapped, found } = exploreBootstrap(setup, maxStates);
   const lines = [
     ...(found?.moves ?? []).map((move, at) => `${String(at + 1).padStart(4)}  ${move}`),
@@ -114,29 +112,26 @@ function mainOfBootstrap(args: readonly string[]): number {
 }
 
 function optionsFrom(args: readonly string[]): Options {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      nodes: { type: "string", default: "3" },
-      timeouts: { type: "string", default: "2" },
-      heartbeats: { type: "string", default: "0" },
-      proposals: { type: "string", default: "0" },
-      crashes: { type: "string", default: "1" },
-      wipes: { type: "string", default: "0" },
-      "slow-writes": { type: "string", default: "0" },
-      snapshots: { type: "string", default: "0" },
-      transfers: { type: "string", default: "0" },
-      change: { type: "string" },
-      cancels: { type: "string", default: "0" },
-      "pre-vote": { type: "boolean", default: false },
-      "check-quorum": { type: "boolean", default: false },
-      eager: { type: "boolean", default: false },
-      "max-states": { type: "string", default: "5000000" },
-      seconds: { type: "string", default: "3600" },
-      json: { type: "boolean", default: false },
-    },
-  });
-  if (values.eager && values["check-quorum"])
+  const command = new Command()
+    .option("--nodes <n>", "", "3")
+    .option("--timeouts <n>", "", "2")
+    .option("--heartbeats <n>", "", "0")
+    .option("--proposals <n>", "", "0")
+    .option("--crashes <n>", "", "1")
+    .option("--wipes <n>", "", "0")
+    .option("--slow-writes <n>", "", "0")
+    .option("--snapshots <n>", "", "0")
+    .option("--transfers <n>", "", "0")
+    .option("--change <change>")
+    .option("--cancels <n>", "", "0")
+    .option("--pre-vote", "", false)
+    .option("--check-quorum", "", false)
+    .option("--eager", "", false)
+    .option("--max-states <n>", "", "5000000")
+    .option("--seconds <n>", "", "3600")
+    .option("--json", "", false);
+  const values = parseOptions(command, args);
+  if (values.eager && values.checkQuorum)
     throw new RangeError("--eager cannot be used with --check-quorum");
   return {
     setup: {
@@ -147,16 +142,16 @@ function optionsFrom(args: readonly string[]): Options {
         proposals: parseBound("proposals", values.proposals),
         crashes: parseBound("crashes", values.crashes),
         wipes: parseBound("wipes", values.wipes),
-        slowWrites: parseBound("slow-writes", values["slow-writes"]),
+        slowWrites: parseBound("slow-writes", values.slowWrites),
         snapshots: parseBound("snapshots", values.snapshots),
         transfers: parseBound("transfers", values.transfers),
         cancels: parseBound("cancels", values.cancels),
       },
       change: values.change === undefined ? undefined : parseChange(values.change),
-      options: { preVote: values["pre-vote"], checkQuorum: values["check-quorum"] },
+      options: { preVote: values.preVote, checkQuorum: values.checkQuorum },
       isEager: values.eager,
     },
-    states: parseInteger("max-states", values["max-states"], 1, 16_000_000),
+    states: parseInteger("max-states", values.maxStates, 1, 16_000_000),
     seconds: parseInteger("seconds", values.seconds, 1, 86_400),
     json: values.json,
   };

@@ -5,11 +5,12 @@
  */
 
 import { join } from "node:path";
-import { parseArgs } from "node:util";
+import { Command } from "commander";
 import { messageOf } from "../../../src/raft/errors.ts";
 import { profileOf } from "../../simulator/schedule/schedule.ts";
 import { removeScratch, scratchFolder } from "../../simulator/util/scratch.ts";
 import { DEFAULT_WORKERS, MAX_WORKERS, parseInteger } from "../../simulator/util/parse-integer.ts";
+import { parseOptions } from "../../simulator/util/parse-options.ts";
 import { build, takeSources } from "./build.ts";
 import { exploreAll, isExplorable } from "./exploring.ts";
 import { listed, record } from "./found.ts";
@@ -142,23 +143,20 @@ function chosen(mutants: readonly Mutant[], only: readonly string[]): readonly M
 }
 
 function optionsFrom(args: readonly string[]): Options {
-  const { values } = parseArgs({
-    args: [...args],
-    options: {
-      only: { type: "string", multiple: true, default: [] },
-      profile: { type: "string" },
-      seeds: { type: "string", default: "2000" },
-      seconds: { type: "string", default: "1800" },
-      workers: { type: "string", default: String(DEFAULT_WORKERS) },
-      record: { type: "boolean", default: false },
-      check: { type: "boolean", default: false },
-      explore: { type: "boolean", default: false },
-      "no-assertions": { type: "boolean", default: false },
-      shrink: { type: "string", default: "0" },
-      json: { type: "boolean", default: false },
-    },
-  });
-  if (values.record && (values.check || values.explore || values["no-assertions"]))
+  const command = new Command()
+    .option("--only <list>", "", (ids, earlier: string[]) => [...earlier, ids], [])
+    .option("--profile <name>")
+    .option("--seeds <n>", "", "2000")
+    .option("--seconds <n>", "", "1800")
+    .option("--workers <n>", "", String(DEFAULT_WORKERS))
+    .option("--record", "", false)
+    .option("--check", "", false)
+    .option("--explore", "", false)
+    .option("--no-assertions")
+    .option("--shrink <n>", "", "0")
+    .option("--json", "", false);
+  const values = parseOptions(command, args);
+  if (values.record && (values.check || values.explore || !values.assertions))
     throw new RangeError("--record cannot be combined with --check, --explore or --no-assertions");
   return {
     record: values.record,
@@ -170,7 +168,7 @@ function optionsFrom(args: readonly string[]): Options {
     seconds: parseInteger("seconds", values.seconds, 1, 86_400),
     workers: parseInteger("workers", values.workers, 1, MAX_WORKERS),
     explore: values.explore,
-    assertions: !values["no-assertions"],
+    assertions: values.assertions,
     // The model checker already finds one of the shortest paths.
     shrink: values.explore ? 0 : parseInteger("shrink", values.shrink, 0, 86_400),
     json: values.json,

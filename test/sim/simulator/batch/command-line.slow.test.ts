@@ -96,7 +96,12 @@ test.each([
 });
 
 test("an unknown option is refused", () => {
-  expect(refusalOf(["--nonsense"])).toContain("Unknown option '--nonsense'");
+  expect(refusalOf(["--nonsense"])).toContain("unknown option '--nonsense'");
+  expect(refusalOf(["--secret=hidden"])).not.toContain("hidden");
+});
+
+test("an option is not taken as the value of another one", () => {
+  expect(refusalOf(["--report", "--json"])).toContain("option '--report' needs a value");
 });
 
 test("an unknown profile is refused with the list of profiles", () => {
