@@ -13,6 +13,6 @@ const options = [
   "--no-package-lock",
   "--prefer-offline",
 ];
-execFileSync("npm", ["install", ...options, `pg@${peers.dependencies.pg}`, "@types/pg@8.23.1"]);
+execFileSync("npm", ["install", ...options, `pg@${peers.dependencies.pg}`]);
 
 export const pg = createRequire(import.meta.url)("pg") as typeof Pg;
