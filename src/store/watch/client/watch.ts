@@ -1,7 +1,7 @@
 /** The client's watch: the state of some keys, and then every change. */
 
 import type { Calls } from "../../../raft/client/calls.ts";
-import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
+import type { CallOptions } from "../../../raft/client/options.ts";
 import { detached } from "../../../raft/codec/msgpack.ts";
 import { compareText } from "../../../raft/codec/text.ts";
 import type { LogIndex } from "../../../core/types.ts";
@@ -22,6 +22,7 @@ import type { KeyEntry, RangeAnswer } from "../../protocol/results.ts";
 import { endOfPrefix, isKey, MAX_KEY_LENGTH, type PlainValue } from "../../protocol/values.ts";
 import { loopOf } from "../../client/event-loop.ts";
 import { Events } from "./events.ts";
+import { SharedPolls } from "./shared-polls.ts";
 import { readUntyped } from "../../keys/client/keys.ts";
 import { lastPassed, type ReadRow } from "../../modules/protocol/rows.ts";
 
@@ -125,6 +126,16 @@ export interface Step {
   readonly event: WatchEvent;
   readonly position: Position;
 }
+
+/** The answer to a poll for changes. Several readers can get the same one, and each makes its own copies of the values. */
+interface Found {
+  readonly begun: ChangesAnswer["begun"];
+  readonly changes: readonly KeyChange[];
+  readonly position: Position;
+  readonly bytes: number;
+}
+
+const sharedPolls = new WeakMap<Calls, SharedPolls<Found>>();
 
 interface Page {
   readonly entries: readonly KeyEntry[];
@@ -242,31 +253,52 @@ export class ChangeReader {
 
   /** Returns the changes after a position, or `undefined` if the member does not have all of them. */
   async changes(
-    { index, timeline }: Position,
+    position: Position,
     wait: boolean,
-    options: ReadOptions,
+    options: CallOptions,
   ): Promise<Step | undefined> {
-    const query = { type: "changes", ...this.#selection, after: index, wait };
-    // A waiting poll may start from a stale state, because it ends when the member learns of a change. This saves a round of heartbeats.
-    // Without a timeline, the index comes from the caller and the member may not have reached it, so the read must be linearizable.
-    const consistency = wait && timeline !== undefined ? "local" : "linearizable";
-    const accept = (_: LogIndex, value: unknown) => {
-      const { encoded, begun } = value as ChangesAnswer;
-      const found = changesFrom(encoded);
-      return found && { ...found, begun, position: this.#at(found.index) };
-    };
+    const { index, timeline } = position;
+    const { signal, timeoutMs } = options;
+    const { isPrefix, text } = this.#selection;
     try {
-      const found = await this.#calls.poll(query, accept, { consistency, ...options }, timeline);
+      // Other polls must see the writes before them, or have their own time limit.
+      const found = await (wait && timeline !== undefined && timeoutMs === undefined
+        ? sharedPolls
+            .getOrInsertComputed(this.#calls, ({ settings }) => new SharedPolls(settings.clock))
+            .join(`${timeline} ${index} ${isPrefix} ${text}`, signal, (given) =>
+              this.#poll(position, wait, { signal: given }),
+            )
+        : this.#poll(position, wait, options));
       if (found === undefined) return undefined;
       // Within `accept`, a row that cannot be read would count as a fault of the member.
       const changes = found.changes.map((each) =>
         this.#delivered(each, lastPassed(found.begun, each.index)),
       );
-      return { event: { type: "changes", index: found.index, changes }, position: found.position };
+      const event = { type: "changes", index: found.position.index, changes } as const;
+      return { event, position: found.position };
     } catch (error) {
       if (isRaftError(error, "RAFT_OWNERSHIP_LOST")) return undefined;
       throw error;
     }
+  }
+
+  #poll(
+    { index, timeline }: Position,
+    wait: boolean,
+    options: CallOptions,
+  ): Promise<Found | undefined> {
+    const query = { type: "changes", ...this.#selection, after: index, wait };
+    // A waiting poll may start from a stale state, because it ends when the member learns of a change. This saves a round of heartbeats.
+    // Without a timeline, the index comes from the caller and the member may not have reached it, so the read must be linearizable.
+    const consistency = wait && timeline !== undefined ? "local" : "linearizable";
+    const accept = (_: LogIndex, value: unknown): Found | undefined => {
+      const { encoded, begun } = value as ChangesAnswer;
+      const found = changesFrom(encoded);
+      if (found === undefined) return undefined;
+      const position = this.#at(found.index);
+      return { changes: found.changes, begun, position, bytes: encoded.length };
+    };
+    return this.#calls.poll(query, accept, { consistency, ...options }, timeline);
   }
 
   /** Converts a change to the form that the application gets. */
