@@ -27,6 +27,7 @@ const MAX_SLACK_BYTES = 256 * MIB;
  */
 export function saveMemory(): void {
   let [bytes, slack] = [0, 0];
+  countBuffersApart();
   allowSlack(0);
   subscribe(
     "quorate:sync",
@@ -44,6 +45,15 @@ export function saveMemory(): void {
   };
   // oxlint-disable-next-line no-restricted-globals -- The timer of a `Clock` would keep the process alive.
   setInterval(adjust, WRITES.periodMs).unref();
+}
+
+/**
+ * V8 14 counts new buffers against the limit of the heap alone (nodejs/node#61967), so a small heap gets a full collection after a few hundred
+ * large writes. With this flag, the limit grows with the buffers in use, too. That can take 100 MiB more, which a small container lacks.
+ */
+function countBuffersApart(): void {
+  if (process.versions.v8.startsWith("14.") && spareMemory() >= MAX_SLACK_BYTES)
+    setFlagsFromString("--external-memory-accounted-in-global-limit");
 }
 
 function allowSlack(bytes: number): void {
