@@ -23,6 +23,7 @@ import type {
 } from "../raft/interfaces/tables.ts";
 import type { StateRecord } from "../raft/interfaces/verification.ts";
 import { readingSnapshot } from "../raft/codec/blocks.ts";
+import { withoutKeeping } from "../raft/codec/msgpack.ts";
 import { verify } from "../raft/storage/checks.ts";
 import { BOUNDS, atLimit, type Bounds } from "../raft/util/bounds.ts";
 import { Scope } from "../raft/util/scope.ts";
@@ -47,11 +48,12 @@ import {
   decodeSnapshot,
   encodeKey,
   encodeSnapshot,
+  seal,
   splitPath,
   unknownTable,
   unseal,
 } from "./records.ts";
-import type { ReceivedFiles, StoreKeys, TableRecord, TableStore } from "./records.ts";
+import type { ReceivedFiles, StoreKeys, TableChange, TableRecord, TableStore } from "./records.ts";
 import { emptyStage, Stage } from "./stage.ts";
 
 /** The key range that covers the records of all tables. */
@@ -383,7 +385,7 @@ class DurableTables implements Tables, DurableState, TableMemory {
     metadata: readonly MetadataChange[] = [],
   ): Promise<void> {
     this.#feed?.beforeWrite();
-    const changes = encoded(this.#changesOf((table) => table.beginFlush()));
+    const changes = this.#changesOf((table) => table.beginFlush());
     Object.assign(this.#usage, { recentBytes: 0, flushingBytes: this.#usage.recentBytes });
     const prefix = this.#database.prefix;
     const sealedMetadata = sealed(
@@ -391,9 +393,13 @@ class DurableTables implements Tables, DurableState, TableMemory {
       metadata.map(([key, bytes]) => [`${METADATA}/${key}`, bytes ?? DELETED]),
     );
     if (this.#stage.state === "empty")
-      await this.#database.write(meta, joined(sealed(prefix, changes), sealedMetadata), options);
+      await this.#database.write(
+        meta,
+        joined(sealedInPlace(prefix, changes), sealedMetadata),
+        options,
+      );
     else {
-      for (const part of this.#stage.batchesOf(changes))
+      for (const part of this.#stage.batchesOf(encoded(changes)))
         await this.#database.write(this.#database.meta, part, { sync: false });
       await this.#database.write(meta, sealedMetadata, options);
     }
@@ -484,6 +490,24 @@ class DurableTables implements Tables, DurableState, TableMemory {
       throw this.#database.noticed(error);
     }
   }
+}
+
+/**
+ * Like `sealed` for encoded changes, but each record overwrites the one before. V8 counts new buffers as growth of the heap, so two for each
+ * large value would cause many more full collections.
+ */
+function* sealedInPlace(prefix: string, tables: readonly TableChanges[]): Generator<TableChange> {
+  let buffer: Buffer = Buffer.alloc(0);
+  for (const { name, codec, changes } of tables)
+    for (const [key, value] of changes) {
+      const path = `${name}/${encodeKey(key)}`;
+      const record =
+        value === DELETED
+          ? undefined
+          : withoutKeeping(() => seal(path, codec.encode(value), buffer));
+      if (record !== undefined && record.length > buffer.length) buffer = record;
+      yield [prefix + path, record];
+    }
 }
 
 function* encoded(tables: readonly TableChanges[]): Generator<Change<Uint8Array>> {

@@ -48,7 +48,8 @@ export interface TableStore {
   pages(range: StoreKeys): AsyncGenerator<readonly TableRecord[]>;
   /**
    * Writes all changes as one batch. With `sync`, resolves when it and all earlier ones are on disk. It takes time
-   * to compute the changes, so the store lets the event loop handle other events in between.
+   * to compute the changes, so the store lets the event loop handle other events in between. It must copy each value before it takes the next
+   * change, which can reuse the memory.
    */
   batch(changes: Iterable<TableChange>, options: { readonly sync: boolean }): Promise<void>;
   /** Deletes the keys of a range, in any number of unsynced batches. */
@@ -278,9 +279,11 @@ async function readRecords(reader: BlockReader, last: string): Promise<readonly 
   return records;
 }
 
-/** Adds a checksum of the path and the value. */
-export function seal(path: string, value: Uint8Array): Uint8Array {
-  const record = Buffer.allocUnsafe(CHECKSUM_BYTES + value.length);
+/** Adds a checksum of the path and the value. Overwrites the start of `buffer` if the record fits there. */
+export function seal(path: string, value: Uint8Array, buffer?: Buffer): Buffer {
+  const size = CHECKSUM_BYTES + value.length;
+  const fits = buffer !== undefined && size <= buffer.length;
+  const record = fits ? buffer.subarray(0, size) : Buffer.allocUnsafe(size);
   record.writeUInt32BE(crc32(value, crc32(path)));
   record.set(value, CHECKSUM_BYTES);
   return record;

@@ -1,5 +1,6 @@
 /** A table store in memory whose crashes and failures a test controls. */
 
+import { copiesOf } from "../../sim/simulator/disk/state-disk.ts";
 import { RaftError } from "../../src/raft/errors.ts";
 import type { ValueCodec } from "../../src/raft/interfaces/tables.ts";
 import { decode, encode } from "../../src/raft/codec/msgpack.ts";
@@ -38,7 +39,7 @@ export class TestDisk {
         yield* pages;
       },
       async batch(changes, { sync }) {
-        const all = [...changes];
+        const all = copiesOf(changes);
         await step("before the batch", () => records.apply(all));
         await step("before the sync", () => (sync ? records.sync() : undefined));
         await step("after the batch");

@@ -82,7 +82,7 @@ export class StateDisk {
           throw storageFailure(error, "cannot read the database");
         }
       },
-      batch: (changes, { sync }) => this.#write(actor, [...changes], sync),
+      batch: (changes, { sync }) => this.#write(actor, copiesOf(changes), sync),
       clear: async ({ start, end }) => {
         for (const page of records.pages({ start, end, reverse: false })) {
           const removed = page.map(([key]) => [key, undefined] as const);
@@ -146,8 +146,13 @@ function storeOn(records: TableRecords): TableStore {
     async *pages(range) {
       yield* records.pages(range);
     },
-    batch: async (changes) => records.apply([...changes]),
+    batch: async (changes) => records.apply(copiesOf(changes)),
     clear: async () => undefined,
     close: async () => undefined,
   };
+}
+
+/** Copies each value before it takes the next change, as `TableStore.batch` requires. */
+export function copiesOf(changes: Iterable<TableChange>): TableChange[] {
+  return Array.from(changes, ([key, value]) => [key, value && Buffer.from(value)]);
 }

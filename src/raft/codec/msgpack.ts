@@ -18,7 +18,7 @@ const Packr = ExportedPackr ?? Reflect.get(globalThis, "msgpackr").Packr;
  * references between values, because a few hundred bytes of them could decode to billions of values.
  */
 const OPTIONS = { useRecords: false, int64AsType: "number", structuredClone: false } as const;
-const packr = new Packr(OPTIONS);
+const packr = new Packr(OPTIONS) as ExportedPackr & { position: number };
 const copyingPackr = new Packr({ ...OPTIONS, copyBuffers: true });
 
 /** U+FEFF in UTF-8. */
@@ -50,6 +50,15 @@ export function encode(value: unknown): Uint8Array {
   // msgpackr 2.1.4 grows its buffer to up to twelve times the size of a value, and never shrinks it (`makeRoom` in its pack.js).
   if (bytes.buffer.byteLength > MAX_SHARED_BYTES) packr.useBuffer(Buffer.allocUnsafeSlow(8192));
   return bytes;
+}
+
+/** Calls `work`, which must not keep the results of `encode`. Later results overwrite them, so that no new buffer is needed. */
+export function withoutKeeping<Value>(work: () => Value): Value {
+  const { position } = packr;
+  const value = work();
+  // If `work` has begun a new buffer, that one holds nothing else.
+  packr.position = Math.min(position, packr.position);
+  return value;
 }
 
 /** Decodes one value, whose type the caller must check. Throws `RAFT_BAD_FRAME` if `bytes` are not one MessagePack value. */
