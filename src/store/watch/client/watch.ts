@@ -15,7 +15,7 @@ import {
   trueOrFalse,
   type Rules,
 } from "../../../raft/util/check-options.ts";
-import { Scope } from "../../../raft/util/scope.ts";
+import { onAbort, Scope } from "../../../raft/util/scope.ts";
 import { changesFrom, prefixRule, sizeOfChange } from "../protocol/changes.ts";
 import type { ChangesAnswer, KeyChange, Selection } from "../protocol/changes.ts";
 import type { KeyEntry, RangeAnswer } from "../../protocol/results.ts";
@@ -84,6 +84,8 @@ async function* eventsOf(
 ): AsyncGenerator<WatchEvent, undefined> {
   let position: Position | undefined =
     after === undefined ? undefined : { index: after, timeline: undefined };
+  // Keeps the event listener of the signal, which each poll would otherwise add and remove. Only this watch has the signal.
+  onAbort(signal, () => undefined);
   for (;;) {
     // The next request is only sent when the caller wants the next event, so a slow caller delays only itself.
     const step =
