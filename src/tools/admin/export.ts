@@ -6,12 +6,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { rejection } from "../../raft/errors.ts";
 import type { Backup } from "../../raft/interfaces/state-machine.ts";
-import { chunksIn, readBackup } from "../../raft/storage/backup-file.ts";
+import { chunksIn, describeBackup, readBackup } from "../../raft/storage/backup-file.ts";
 import { PRIVATE_FILE } from "../../raft/util/folders.ts";
 import { STORE_NAME } from "../../store/protocol/commands.ts";
 import type { JobContent } from "../../store/jobs/protocol/jobs.ts";
-import { dataIn, textOf } from "../../store/protocol/plain-data.ts";
-import { fromStored, valueToJson } from "../../store/protocol/values.ts";
+import { dataIn, textOf, valueFromJson } from "../../store/protocol/plain-data.ts";
+import {
+  fromStored,
+  isStoredText,
+  valueToJson,
+  type StoredValue,
+} from "../../store/protocol/values.ts";
 import type { Letter } from "../../store/jobs/state/dead-letters.ts";
 import { isReplaced, keyOfJob, type Job } from "../../store/jobs/state/records.ts";
 import type { Schedule } from "../../store/jobs/state/schedules.ts";
@@ -19,7 +24,7 @@ import type { KeyExpiry } from "../../store/keys/state/keys.ts";
 import type { LinkedList } from "../../store/state/linked-records.ts";
 import { plainCodec, versionedValueCodec } from "../../store/state/record-codecs.ts";
 import { overviewOf, recordsOf } from "../../store/state/snapshot-records.ts";
-import type { Overview, Snapshot } from "../../store/state/snapshot-records.ts";
+import type { Overview } from "../../store/state/snapshot-records.ts";
 import { EXPORT_FORMAT, OWN_KEYS, type ExportCounts } from "./lines.ts";
 import { lastPassed } from "../../store/modules/protocol/rows.ts";
 import type { ReleaseRecord } from "../../store/releases/protocol.ts";
@@ -70,7 +75,7 @@ export async function* exportBackup(
   path: string,
   { prefix = "", jobs = prefix === "", skipWorkflows, onSkipped }: ExportOptions = {},
 ): AsyncGenerator<string, ExportCounts> {
-  const { stateMachine, clusterUid, index, createdAt, time, logBytes } = await readBackup(path);
+  const { stateMachine, clusterUid, index, createdAt, time, logBytes } = await describeBackup(path);
   if (stateMachine !== STORE_NAME) {
     const text = `only the key-value store can be exported, but the backup belongs to ${JSON.stringify(stateMachine)}`;
     throw rejection("RAFT_WRONG_CLUSTER", text);
@@ -78,20 +83,25 @@ export async function* exportBackup(
   if (logBytes)
     throw rejection("RAFT_UNSUPPORTED", 'this backup has a log, so use "quorate export --backup"');
   const snapshot = (): AsyncIterable<Uint8Array> => chunksIn(path);
+  // This verifies the whole file before the first line.
   const {
     origin = createdAt - time,
     tokenFloor,
     counts: sizes,
     releases,
   }: Overview = await overviewOf(snapshot);
-  const workflows = jobs ? await workflowsIn(snapshot) : [];
+  // To find a table, the file is read up to its place. That is wasted if it is empty.
+  const records: Records = async function* (table) {
+    if (sizes.has(table)) yield* recordsOf(snapshot, table);
+  };
+  const workflows = jobs ? await workflowsIn(records) : [];
   if (workflows[0] !== undefined && !skipWorkflows) {
     const text = `an export cannot carry the steps and signals of started workflows. The store has ${workflows.length}, such as ${workflows[0].name}`;
     const advice = "Let them end, use a backup, or leave them out with --skip-workflows";
     throw rejection("RAFT_INVALID_COMMAND", `${text}. ${advice}`);
   }
   const counts = { keys: 0, jobs: 0, deadLetters: 0, schedules: 0, leasedKeys: 0 };
-  const source = { snapshot, origin, counts, skip: await skipping(snapshot, workflows, onSkipped) };
+  const source = { records, origin, counts, skip: await skipping(records, workflows, onSkipped) };
   const header = { format: EXPORT_FORMAT, index, createdAt: dateOf(createdAt), prefix };
   const lastToken = Math.max(index, tokenFloor);
   yield JSON.stringify({ type: "header", ...header, clusterUid, lastToken });
@@ -106,8 +116,11 @@ export async function* exportBackup(
   return all;
 }
 
+/** Yields the encoded records of a table, in the order of their keys. */
+type Records = (table: string) => ReturnType<typeof recordsOf>;
+
 interface Source {
-  readonly snapshot: Snapshot;
+  readonly records: Records;
   /** The wall time minus the cluster time. */
   readonly origin: number;
   readonly counts: Record<Exclude<keyof ExportCounts, "locks" | "workflows">, number>;
@@ -120,10 +133,10 @@ interface Workflow {
   readonly journal: number;
 }
 
-async function workflowsIn(snapshot: Snapshot): Promise<readonly Workflow[]> {
+async function workflowsIn(records: Records): Promise<readonly Workflow[]> {
   const all: Workflow[] = [];
   for (const table of ["jobs", "dead-letters"])
-    for await (const [record, bytes] of recordsOf(snapshot, table)) {
+    for await (const [record, bytes] of records(table)) {
       const { id, journal } = decoded<Job>(bytes);
       if (journal) all.push({ name: nameOf(queueIn(record), id), journal: journal.id });
     }
@@ -135,7 +148,7 @@ async function workflowsIn(snapshot: Snapshot): Promise<readonly Workflow[]> {
  * workflows, these are their children, which the parent starts again, and later jobs with the same key, which would overtake them.
  */
 async function skipping(
-  snapshot: Snapshot,
+  records: Records,
   workflows: readonly Workflow[],
   onSkipped: ExportOptions["onSkipped"],
 ) {
@@ -147,8 +160,8 @@ async function skipping(
   /** The first skipped job in the line of each key. The holder has the place -1. */
   const firsts = new Map<string, { readonly place: number; readonly name: string }>();
   if (workflows.length > 0) {
-    const places = await placesInLines(snapshot);
-    for await (const [record, bytes] of recordsOf(snapshot, "jobs")) {
+    const places = await placesInLines(records);
+    for await (const [record, bytes] of records("jobs")) {
       const job = decoded<Job>(bytes);
       const line = keyOfJob(job.queue, job.key ?? "");
       const place = job.holdsKey ? -1 : (places.get(record) ?? Infinity);
@@ -181,14 +194,14 @@ function nameOf(queue: string, id: string): string {
 
 /** Reads the keys and their expiries side by side, because both tables have the same order. */
 async function* keysIn(
-  { snapshot, origin, counts }: Source,
+  { records, origin, counts }: Source,
   prefix: string,
   { begun, active }: ReleaseRecord,
 ): AsyncGenerator<string> {
-  const expiries = recordsOf(snapshot, "key-expiries");
+  const expiries = records("key-expiries");
   try {
     let next = await expiries.next();
-    for await (const [key, bytes] of recordsOf(snapshot, "keys")) {
+    for await (const [key, bytes] of records("keys")) {
       if (!key.startsWith(prefix) && key > prefix) return;
       if (!key.startsWith(prefix) || OWN_KEYS.test(key)) continue;
       while (next.done !== true && next.value[0] < key) next = await expiries.next();
@@ -202,15 +215,25 @@ async function* keysIn(
       const isRow =
         ofTable.length > 0 || active?.tables.some((each) => key.startsWith(each.prefix));
       const migration = isRow ? (lastPassed(ofTable, modifiedIndex) ?? "") : undefined;
-      yield lineOf(
-        { type: "key", key, expiresAt, migration },
-        "value",
-        valueToJson(fromStored(value)),
-      );
+      yield lineOf({ type: "key", key, expiresAt, migration }, "value", jsonOf(value));
     }
   } finally {
     await expiries.return(undefined);
   }
+}
+
+/** Returns a stored text as it is, if it fits into a line and an import reads the same data from it. Earlier builds have stored any text. */
+function jsonOf(value: StoredValue): string {
+  // An escape could hide the name of the field for bytes.
+  if (isStoredText(value) && !/[\n\r]|\\u/.test(value.json)) {
+    try {
+      valueFromJson(value.json);
+      return value.json;
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+    }
+  }
+  return valueToJson(fromStored(value));
 }
 
 const NO_EXPIRY: KeyExpiry = { lease: undefined, deadline: undefined };
@@ -221,9 +244,9 @@ type Ranked = readonly [line: string, part: number, order: number];
 /** The sections into which exported jobs are sorted. An import adds them in this order, which restores the order of the jobs per key. */
 const [DUE, BLOCKED, LATER] = [0, 1, 2];
 
-async function* jobsIn({ snapshot, origin, counts, skip }: Source): AsyncGenerator<Ranked> {
-  const places = await placesInLines(snapshot);
-  for await (const [key, bytes] of recordsOf(snapshot, "jobs")) {
+async function* jobsIn({ records, origin, counts, skip }: Source): AsyncGenerator<Ranked> {
+  const places = await placesInLines(records);
+  for await (const [key, bytes] of records("jobs")) {
     const job = decoded<Job>(bytes);
     if (job.journal === undefined && job.withdrawal !== undefined) continue;
     const { queue, id, state, holdsKey, time, order } = job;
@@ -238,14 +261,14 @@ async function* jobsIn({ snapshot, origin, counts, skip }: Source): AsyncGenerat
 }
 
 /** Numbers the jobs that wait for a key. The order comes from their linked list, because many jobs can have the same timestamp. */
-async function placesInLines(snapshot: Snapshot): Promise<ReadonlyMap<string, number>> {
+async function placesInLines(records: Records): Promise<ReadonlyMap<string, number>> {
   const links = new Map<string, string | undefined>();
-  for await (const [key, bytes] of recordsOf(snapshot, "jobs")) {
+  for await (const [key, bytes] of records("jobs")) {
     const { state, next } = decoded<Job>(bytes);
     if (state === "blocked") links.set(key, next);
   }
   const places = new Map<string, number>();
-  for await (const [, bytes] of recordsOf(snapshot, "job-keys")) {
+  for await (const [, bytes] of records("job-keys")) {
     let name = decoded<LinkedList>(bytes).first;
     for (; name !== undefined && !places.has(name); name = links.get(name))
       places.set(name, places.size);
@@ -253,11 +276,10 @@ async function placesInLines(snapshot: Snapshot): Promise<ReadonlyMap<string, nu
   return places;
 }
 
-async function* deadLettersIn({ snapshot, counts, skip }: Source): AsyncGenerator<string> {
+async function* deadLettersIn({ records, counts, skip }: Source): AsyncGenerator<string> {
   const newest = new Map<string, string>();
-  for await (const [key, id] of recordsOf(snapshot, "replaceable-jobs"))
-    newest.set(key, decoded(id));
-  for await (const [key, bytes] of recordsOf(snapshot, "dead-letters")) {
+  for await (const [key, id] of records("replaceable-jobs")) newest.set(key, decoded(id));
+  for await (const [key, bytes] of records("dead-letters")) {
     const letter = decoded<Letter & JobContent>(bytes);
     const { id, reason: error, attempt: attempts } = letter;
     const queue = queueIn(key);
@@ -269,8 +291,8 @@ async function* deadLettersIn({ snapshot, counts, skip }: Source): AsyncGenerato
   }
 }
 
-async function* schedulesIn({ snapshot, counts }: Source): AsyncGenerator<string> {
-  for await (const [name, bytes] of recordsOf(snapshot, "schedules")) {
+async function* schedulesIn({ records, counts }: Source): AsyncGenerator<string> {
+  for await (const [name, bytes] of records("schedules")) {
     const { cron, everyMs, timeZone, queue, overlap, catchUpMs, data } = decoded<Schedule>(bytes);
     const times = everyMs === undefined ? { cron, timeZone } : { everyMs };
     counts.schedules += 1;
