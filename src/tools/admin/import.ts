@@ -7,6 +7,7 @@ import { isRaftError, messageOf, RaftError, rejection } from "../../raft/errors.
 import { firstIndexAfter } from "../../raft/cluster/first-snapshot.ts";
 import { anything, checkOptions, integer, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { format } from "../../raft/util/format.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { otherKindOf } from "../../raft/util/file-kinds.ts";
 import { partialFailure } from "../../store/client/calls.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";
@@ -22,7 +23,14 @@ import { encodeCommand } from "../../store/protocol/commands.ts";
 import { MAX_KEY_TTL_MS, migrationRule } from "../../store/keys/protocol/keys.ts";
 import { enqueueOperation, type JobOptions } from "../../store/jobs/protocol/job-arguments.ts";
 import { MAX_TRANSACTION_ITEMS } from "../../store/keys/protocol/transactions.ts";
-import { fromStored, keyFrom, prefixIn, toStored } from "../../store/protocol/values.ts";
+import {
+  fromStored,
+  keyFrom,
+  MAX_VALUE_LENGTH,
+  prefixIn,
+  toStored,
+  type StoredValue,
+} from "../../store/protocol/values.ts";
 import { jobIdRule } from "../../store/jobs/protocol/job-operations.ts";
 import { swapsIn } from "./import-conflicts.ts";
 import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "./lines.ts";
@@ -56,11 +64,16 @@ export type ImportCounts = Record<
 const MAX_BATCH_ITEMS = 500;
 const MAX_BATCH_BYTES = 512 * 1024;
 
+/** The value in a line of this size is not too large, however it is encoded. At worst, `1e20` grows to 21 digits. */
+const SMALL_LINE_BYTES = MAX_VALUE_LENGTH / 8;
+
 /** Maximum number of shapes (a table and its last migration) that are checked before the import. Further ones are checked when they are written. */
 const SAMPLES = 10_000;
 
 /** Number of lines with failed rows that an error names. */
 const NAMED_LINES = 100;
+
+const ABSENT = { type: "absent" } as const;
 
 const NO_EXPORT = `the first line of an export must be {"type":"header","format":${EXPORT_FORMAT}}`;
 
@@ -68,6 +81,13 @@ const NO_EXPORT = `the first line of an export must be {"type":"header","format"
 class FailedRow extends Error {}
 
 type Sample = readonly [line: number, shape: Item["shape"]];
+
+interface Row {
+  readonly key: string;
+  readonly value: StoredValue;
+  readonly ttlMs: number | undefined;
+  readonly migration: string;
+}
 
 /** A line that is valid. */
 interface Item {
@@ -79,6 +99,8 @@ interface Item {
   readonly exists: (db: Client, tx: TransactionClient, ids: Set<string>) => Promise<boolean>;
   /** Adds the item to the transaction. Returns false and adds nothing if the item has expired or is no data. */
   readonly add: (tx: TransactionClient) => boolean;
+  /** Only for a key: returns the fields of its write, or `undefined` if it has expired or is no data. */
+  readonly row?: () => Row | undefined;
 }
 
 /**
@@ -108,7 +130,14 @@ export async function importFile(
     repeated: 0,
     deadLetters: 0,
   };
-  const job = { db, modules, overwrite, counts, name: `_import/${await hashOf(path)}` };
+  const job = {
+    db,
+    modules,
+    overwrite,
+    counts,
+    name: `_import/${await hashOf(path)}`,
+    expectsNew: true,
+  };
   const swaps = await swapsIn(db, keysToWrite(job, path), overwrite);
   if (swaps.size > MAX_TRANSACTION_ITEMS) throw tooManySwaps();
   await raiseTokens(db, header);
@@ -239,7 +268,8 @@ async function raiseTokens(db: Client, header: Line["fields"]): Promise<void> {
 }
 
 /** Converts a line to an `Item`, or returns `undefined` if the line is not a key, a job or a dead letter. Throws if the line is invalid. */
-function itemOf({ number, type, fields }: Line, modules: readonly Module[]): Item | undefined {
+function itemOf(line: Line, modules: readonly Module[]): Item | undefined {
+  const { number, type, fields } = line;
   if (type === "key") {
     checkOptions(fields, {
       key: anything,
@@ -247,18 +277,23 @@ function itemOf({ number, type, fields }: Line, modules: readonly Module[]): Ite
       expiresAt: anything,
       migration: (name, given) => (given === "" ? [] : migrationRule(name, given)),
     });
-    const { key, value, migration } = rowIn(fields, modules);
+    const { key, stored, migration } = rowIn(line, modules);
     const end = dateOfField("expiresAt", fields["expiresAt"])?.getTime();
-    const add = (tx: TransactionClient): boolean => {
+    const row = (): Row | undefined => {
       const ttlMs = end === undefined ? undefined : Math.min(end - Date.now(), MAX_KEY_TTL_MS);
-      if ((ttlMs !== undefined && ttlMs <= 0) || OWN_KEYS.test(key)) return false;
-      (tx as Pick<CollectedWrites, "put">).put(key, value, { ttlMs }, migration ?? "");
-      return true;
+      if ((ttlMs !== undefined && ttlMs <= 0) || OWN_KEYS.test(key)) return undefined;
+      return { key, value: stored(), ttlMs, migration: migration ?? "" };
+    };
+    const add = (tx: Pick<CollectedWrites, "put">): boolean => {
+      const found = row();
+      if (found) tx.put(key, fromStored(found.value), { ttlMs: found.ttlMs }, found.migration);
+      return found !== undefined;
     };
     return {
       number,
       kind: "keys",
       shape: [prefixIn(key), migration],
+      row,
       add,
       exists: async (_, tx) => (await tx.get(key)) !== undefined,
     };
@@ -287,7 +322,7 @@ function itemOf({ number, type, fields }: Line, modules: readonly Module[]): Ite
 }
 
 /** Returns the row in a line, after the migrations that the `modules` have for it. Throws if it is invalid. */
-function rowIn(fields: Line["fields"], modules: readonly Module[]) {
+function rowIn({ fields, bytes }: Line, modules: readonly Module[]) {
   const key = keyFrom(fields["key"]);
   const [prefix, last] = [prefixIn(key), fields["migration"] as string | undefined];
   const table: RowType = modules.flatMap(tablesIn).find((each) => each.prefix === prefix) ?? {
@@ -295,13 +330,17 @@ function rowIn(fields: Line["fields"], modules: readonly Module[]) {
   };
   const newest = lastMigrationOf(table);
   if (newest && last === undefined) throw new TypeError(unlabelled(prefix, newest));
-  const [name, stored] = [key.slice(prefix.length), toStored(fields["value"])];
+  const [name, value] = [key.slice(prefix.length), fields["value"]];
+  let text: StoredValue | undefined;
+  const stored = (): StoredValue => (text ??= toStored(value));
+  // A parsed object can only be invalid by its size, so the check of the file need not encode a small one.
+  if (!isObject(value) || bytes.length > SMALL_LINE_BYTES) stored();
   const passed = passedIfOld(table, name, last);
-  const found = passed === undefined ? undefined : inspectRow(table, name, stored, passed);
+  const found = passed === undefined ? undefined : inspectRow(table, name, stored(), passed);
   if (found?.problem !== undefined) throw new FailedRow(`${format(key)} ${found.problem}`);
   return {
     key,
-    value: fromStored(found?.migrated ?? stored),
+    stored: () => found?.migrated ?? stored(),
     migration: newest || last,
   };
 }
@@ -322,6 +361,8 @@ interface Import {
   readonly counts: ImportCounts;
   /** The prefix of the keys that store the progress of this import. */
   readonly name: string;
+  /** Whether all keys of the last batch were new. */
+  expectsNew: boolean;
 }
 
 /** Returns the key with the number of the last line of this kind that was handled. */
@@ -335,8 +376,10 @@ async function* keysToWrite(job: Import, path: string): AsyncGenerator<Line> {
   const { value: done = 0 } = await job.db.get(progressKey(job, "keys"));
   for await (const line of linesIn(path)) {
     const end = dateOfField("expiresAt", line.fields["expiresAt"])?.getTime() ?? Infinity;
-    if (line.type === "key" && line.number > Number(done) && end > Date.now())
-      yield { ...line, fields: rowIn(line.fields, job.modules) };
+    if (line.type === "key" && line.number > Number(done) && end > Date.now()) {
+      const { key, stored } = rowIn(line, job.modules);
+      yield { ...line, fields: { key, value: fromStored(stored()) } };
+    }
   }
 }
 
@@ -359,12 +402,46 @@ function tooManySwaps(): RaftError {
   return rejection("RAFT_TOO_LARGE", `${text}, so nothing was imported. ${advice}`);
 }
 
+/**
+ * Writes keys without reading them first, on the condition that all are new or may be replaced. Returns false if nothing was written. A
+ * transaction that reads the keys then finds out why.
+ */
+async function writeUnread(job: Import, batch: readonly Item[]): Promise<boolean> {
+  const { db, overwrite, counts } = job;
+  const key = progressKey(job, "keys");
+  const { value: done = 0, modifiedIndex } = await db.get(key);
+  if (batch.some(({ number }) => number <= Number(done))) return false;
+  const { leases, calls } = partsOf(db);
+  const rows = batch.flatMap(({ row }) => row?.() ?? []);
+  const operation = overwrite
+    ? ({ type: "put" } as const)
+    : ({ type: "compare-and-set", expected: ABSENT } as const);
+  const expected =
+    modifiedIndex === undefined ? ABSENT : ({ type: "index", modifiedIndex } as const);
+  const progress = { type: "put", key, value: (batch.at(-1) as Item).number } as const;
+  const then = [progress, ...rows.map((row) => ({ ...operation, ...row }))];
+  try {
+    const transaction = { type: "transaction", when: [{ key, expected }], then, else: [] } as const;
+    const { result } = await leases.calls.call(transaction, undefined, undefined, calls.timeline);
+    if (result.status !== "committed") return false;
+  } catch (error) {
+    // The second attempt would only wait as long again.
+    const isFinal = isRaftError(error, "RAFT_TIMEOUT");
+    if (isRaftError(error) && error.outcome === "rejected" && !isFinal) return false;
+    throw error;
+  }
+  counts.keys += rows.length;
+  counts.expired += batch.length - rows.length;
+  return true;
+}
+
 /** Writes items of one kind. */
 async function write(job: Import, batch: readonly Item[]): Promise<void> {
   const { db, overwrite, counts } = job;
   const { kind, number: last } = batch.at(-1) as Item;
   const replaces = kind === "keys" && overwrite;
   const progress = progressKey(job, kind);
+  if (kind === "keys" && job.expectsNew && (await writeUnread(job, batch))) return;
   try {
     const fates = await db.transaction(async (tx) => {
       const done = Number((await tx.get(progress)) ?? 0);
@@ -382,6 +459,7 @@ async function write(job: Import, batch: readonly Item[]): Promise<void> {
       });
     });
     for (const fate of fates) counts[fate] += 1;
+    job.expectsNew = !fates.includes("kept") && !fates.includes("repeated");
   } catch (error) {
     // A queue remembers the id of a finished job for longer than the job, so `exists` can miss it.
     const isTaken = isRaftError(error, "RAFT_ID_IN_USE");

@@ -20,6 +20,9 @@ export const OWN_KEYS: RegExp = /^_import\/|^_backup$|^_channel\//;
 /** Maximum size of a line. A value of 1 MiB can grow to 6 MiB when it is encoded as JSON. */
 const MAX_LINE_BYTES = 8 * 2 ** 20;
 
+/** Each read wakes another thread, so the default of 64 KiB would take more time. */
+const READING = { highWaterMark: 256 * 1024 };
+
 /** The number of exported items of each kind. Also counts what an export omits: leased keys, locks, and workflows that have started. */
 export type ExportCounts = Readonly<
   Record<
@@ -40,10 +43,11 @@ export interface Line {
 export async function* linesIn(path: string): AsyncGenerator<Line> {
   let [number, rest] = [0, Buffer.alloc(0)];
   try {
-    for await (const chunk of createReadStream(path)) {
+    for await (const chunk of createReadStream(path, READING)) {
       rest = Buffer.concat([rest, chunk as Buffer]);
       for (let end = rest.indexOf(10); end !== -1; end = rest.indexOf(10)) {
-        yield* parsed((number += 1), rest.subarray(0, end));
+        const line = parsed((number += 1), rest.subarray(0, end));
+        if (line !== undefined) yield line;
         rest = rest.subarray(end + 1);
       }
       if (rest.length > MAX_LINE_BYTES) throw badLine(number + 1, "it has more than 8 MiB");
@@ -51,13 +55,14 @@ export async function* linesIn(path: string): AsyncGenerator<Line> {
   } catch (error) {
     throw storageFailure(error, `cannot read ${path}`);
   }
-  yield* parsed(number + 1, rest);
+  const last = parsed(number + 1, rest);
+  if (last !== undefined) yield last;
 }
 
 /** Returns a hash of the content of a file. */
 export async function hashOf(path: string): Promise<string> {
   const hash = createHash("sha256");
-  for await (const chunk of createReadStream(path)) hash.update(chunk as Buffer);
+  for await (const chunk of createReadStream(path, READING)) hash.update(chunk as Buffer);
   return hash.digest("hex").slice(0, 32);
 }
 
@@ -76,15 +81,15 @@ export function dateOfField(name: string, value: unknown): Date | undefined {
 
 const decoder = new TextDecoder();
 
-function parsed(number: number, bytes: Buffer): readonly Line[] {
+function parsed(number: number, bytes: Buffer): Line | undefined {
   try {
     if (!isUtf8(bytes)) throw new TypeError("it is not UTF-8 text: save the file as UTF-8");
     const text = decoder.decode(bytes);
-    if (text.trim() === "") return [];
+    if (text.trim() === "") return undefined;
     const found: unknown = typedFrom(text, 0);
     if (!isObject(found)) throw new TypeError("it must be a JSON object");
     const { type, ...fields } = found as Line["fields"];
-    return [{ number, bytes, type, fields }];
+    return { number, bytes, type, fields };
   } catch (error) {
     throw badLine(number, messageOf(error));
   }
