@@ -13,6 +13,7 @@ import { CommandReplay, needsFormerBuild } from "./command-replay.ts";
 import { NO_EXCEPTIONS, type OldHeader } from "./command-replay.ts";
 import { conversionOf, isConversion, pieceOf } from "./conversion.ts";
 import { OLD_FORMAT, peeked } from "./old-snapshots.ts";
+import { formatOf } from "../../replicate/definition/snapshot-lines.ts";
 import { OldState } from "./old-state.ts";
 import { UNNAMED_SNAPSHOT } from "./unnamed-formats.ts";
 import { UnnamedReplay } from "./unnamed-replay.ts";
@@ -98,8 +99,9 @@ export class EarlierFormats {
   async restore(given: AsyncIterable<Uint8Array>): Promise<void> {
     const machine = this.#machine;
     const [start, chunks] = await peeked(given);
-    if ([OLD_FORMAT, UNNAMED_SNAPSHOT].some((format) => start.startsWith(`["${format}",`))) {
-      if (!machine.hasCode && !start.startsWith(`["${OLD_FORMAT}",`)) throw needsCode();
+    const format = formatOf(start);
+    if (format === OLD_FORMAT || format === UNNAMED_SNAPSHOT) {
+      if (!machine.hasCode && format !== OLD_FORMAT) throw needsCode();
       let header = machine.header;
       const value = await this.#state.read(chunks, (line) => {
         header = (JSON.parse(this.#unnamed.currentLine(line)) as [string, OldHeader])[1];

@@ -74,10 +74,8 @@ export class UnnamedReplay {
 
   /** Converts the first line of a snapshot to the format of 0.4.0. */
   currentLine(line: string): string {
-    const isOld = line.startsWith(`["${UNNAMED_SNAPSHOT}",`);
-    if (!isOld && !(line.startsWith(`["${OLD_FORMAT}",`) && line.includes('"unnamed":{')))
-      return line;
-    const [, header] = JSON.parse(line) as [string, UnnamedHeader & Unnamed];
+    const [format, header] = JSON.parse(line) as [string, UnnamedHeader & Unnamed];
+    if (format !== UNNAMED_SNAPSHOT && !header.unnamed) return line;
     const { version, changedAt, indexOffset, logged, provisional, exceptions } = header;
     const unnamed = header.unnamed ?? { logged, provisional, exceptions };
     const outline = version > 0 ? { ...this.#outline(version, unnamed), unnamed } : undefined;

@@ -40,6 +40,12 @@ export class Announcements implements Part {
     this.#state = node.state;
   }
 
+  /** Whether the state machine is not ready, but waits for nothing except its own work. */
+  get isWorking(): boolean {
+    const { announcer } = this.#settings.hooks;
+    return announcer?.isReady === false && announcer.waitingFor === undefined;
+  }
+
   /** See `Announcer.waitingFor`. */
   get remark(): string | undefined {
     const { announcer } = this.#settings.hooks;

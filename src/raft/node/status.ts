@@ -44,6 +44,8 @@ export interface NodeStatus extends Omit<RaftStatus, "configuration" | "waitsFor
    * a membership change is stuck, or why a voter is not replaced. `undefined` if there is nothing to explain.
    */
   readonly waitingFor: string | undefined;
+  /** Whether the member has a leader, and needs at most time to be ready: it joins, or copies or checks its data. @internal */
+  readonly isCatchingUp?: boolean;
   /** Whether a member with a definition needs an operator: it cannot switch to the next version, or an exception of 0.4.0 is not confirmed. */
   readonly needsOperator?: boolean | undefined;
   /** Only a member with a definition has this. */
@@ -88,6 +90,18 @@ export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
   const healing = discovery?.healing;
   const outside =
     discovery === undefined ? `add ${name} to the cluster` : "it is joining the cluster again";
+  const problem = driver.availability.waitingFor ?? whyNoLeader(driver.raft.state);
+  const waitingFor =
+    problem ??
+    announcements.remark ??
+    (waitsFor && describeObstacle(waitsFor)) ??
+    discovery?.remark ??
+    (isOutside(driver.raft.state) ? outside : undefined);
+  const isBlocked = problem !== undefined || (waitingFor !== undefined && !announcements.isWorking);
+  const isJoining =
+    discovery !== undefined &&
+    driver.availability.suspension === undefined &&
+    (configuration.clusterUid === "" || isOutside(driver.raft.state));
   return {
     ...status,
     id: name,
@@ -107,13 +121,8 @@ export function statusOf(driver: AnyDriver, settings: Settings): NodeStatus {
         isLeaving: healing.reportOf(id)?.leavingMs !== undefined,
       }),
     })),
-    waitingFor:
-      driver.availability.waitingFor ??
-      whyNoLeader(driver.raft.state) ??
-      announcements.remark ??
-      (waitsFor && describeObstacle(waitsFor)) ??
-      discovery?.remark ??
-      (isOutside(driver.raft.state) ? outside : undefined),
+    waitingFor,
+    isCatchingUp: leader !== undefined && (isJoining || !isBlocked),
     needsOperator: driver.supervisor?.needsOperator,
     definition: driver.supervisor?.status,
     progress: driver.progress,

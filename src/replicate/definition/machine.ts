@@ -22,6 +22,7 @@ import { Views } from "../draft/views.ts";
 import { bufferOf, decodeStart, graceFor, hasMark, lengthOf, linesOf, partOf } from "./entries.ts";
 import { HeldState } from "./held-state.ts";
 import { RecentFailures } from "./recent-failures.ts";
+import { formatOf } from "./snapshot-lines.ts";
 import { limitText, sizeOfValue } from "../../raft/codec/sizes.ts";
 import { copyOf, MAX_DIGITS } from "../../raft/codec/values.ts";
 
@@ -225,7 +226,7 @@ export class Machine {
   async restore(chunks: AsyncIterable<Uint8Array>): Promise<void> {
     let { header } = this;
     const root = await this.state.read(chunks, (line) => {
-      if (!line.startsWith(`["${SNAPSHOT_FORMAT}",`))
+      if (formatOf(line) !== SNAPSHOT_FORMAT)
         throw new RaftError(
           "RAFT_FORMAT_VERSION",
           "the snapshot has another format: start the version of quorate that wrote it",

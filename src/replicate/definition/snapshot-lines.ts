@@ -119,3 +119,8 @@ export async function* linesOf(chunks: AsyncIterable<Uint8Array>): AsyncGenerato
     parts.push(rest);
   }
 }
+
+/** Returns the format of a snapshot from its first characters, such as `"state 4"`. They are a signature: other data need not be JSON. */
+export function formatOf(start: string): string | undefined {
+  return /^\["(state \d+)",/.exec(start)?.[1];
+}

@@ -14,6 +14,7 @@ import { restoreBackup as restoreInto } from "../../raft/node/backup-log.ts";
 import { withClients } from "../../raft/server/with-clients.ts";
 import { checkOptions, stateMachineRule, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { format } from "../../raft/util/format.ts";
+import { formatOf } from "../definition/snapshot-lines.ts";
 import { isObject } from "../../raft/util/objects.ts";
 
 export { toText as stateToJson } from "../../raft/codec/values.ts";
@@ -102,7 +103,7 @@ function withAnySessions(bare: StateMachine): StateMachine {
     ...bare,
     async restore(given) {
       const [start, chunks] = await peeked(given);
-      await (chosen = start.startsWith('["state ') ? bare : served).restore(chunks);
+      await (chosen = formatOf(start) === undefined ? served : bare).restore(chunks);
     },
     apply(commands) {
       chosen ??= commands.slice(0, 1).some(({ payload }) => hasMark(payload, MARK.start))

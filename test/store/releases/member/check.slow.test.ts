@@ -179,10 +179,12 @@ describe("a held instance can go on", () => {
     await done(db.put("shop/users/ann", { email: "ann", city: "Oslo" }));
     await deploy("n3", [aged]);
     expect(cluster.node("n3").status().waitingFor).toContain("its release is held");
+    expect(cluster.node("n3").status().isCatchingUp).toBe(false);
 
     await done(db.delete("shop/users/ann"));
 
     await done(cluster.node("n3").ready());
+    expect(cluster.node("n3").status().isCatchingUp).toBe(true);
   });
 
   test("one acceptance is enough for the whole rollout", async () => {
