@@ -2,10 +2,9 @@
 
 import { globSync, readdirSync, readFileSync } from "node:fs";
 import { join, posix, relative, sep } from "node:path";
-import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
+import { ROOT } from "./support/paths.ts";
 
-const root = fileURLToPath(new URL("..", import.meta.url));
 const LIBRARY = ["raft/", "replicate/", "tables/", "migrations/", "core/"];
 
 interface Source {
@@ -18,11 +17,11 @@ function sourcesIn(folder: string): Source[] {
 }
 
 function filesIn(folder: string, pattern: RegExp): Source[] {
-  return readdirSync(join(root, folder), { recursive: true, encoding: "utf8" })
+  return readdirSync(join(ROOT, folder), { recursive: true, encoding: "utf8" })
     .filter((name) => pattern.test(name))
-    .map((name) => join(root, folder, name))
+    .map((name) => join(ROOT, folder, name))
     .map((path) => ({
-      path: relative(root, path).split(sep).join("/"),
+      path: relative(ROOT, path).split(sep).join("/"),
       text: readFileSync(path, "utf8"),
     }));
 }
@@ -38,7 +37,7 @@ function importsOf({ path, text }: Source): Import[] {
     /^(?:import|export) (type )?(?:[^;"]*? from )?"(\.[^"]+)";|import\("(\.[^"]+)"\)/gm;
   return [...text.matchAll(statements)]
     .map(([, type, from, dynamic]) => ({
-      target: relative(root, join(root, path, "..", from ?? dynamic ?? ""))
+      target: relative(ROOT, join(ROOT, path, "..", from ?? dynamic ?? ""))
         .split(sep)
         .join("/"),
       isType: type !== undefined,
@@ -48,7 +47,7 @@ function importsOf({ path, text }: Source): Import[] {
 
 /** The source files of the `exports` in `package.json`. */
 const ENTRY_POINTS: readonly string[] = [
-  ...readFileSync(join(root, "package.json"), "utf8").matchAll(
+  ...readFileSync(join(ROOT, "package.json"), "utf8").matchAll(
     /"default": "\.\/dist\/bundles\/(.*)\.js"/g,
   ),
 ].map(([, path]) => `${path}.ts`);
@@ -180,7 +179,7 @@ test("only one source file and its types use msgpackr", () => {
 });
 
 test("all rules of test/core/RULES.md that tests cite exist", () => {
-  const rules = readFileSync(join(root, "test/core/RULES.md"), "utf8");
+  const rules = readFileSync(join(ROOT, "test/core/RULES.md"), "utf8");
   const known = new Set(rules.match(/^\d+(?=\. )/gm));
   const unknown = sourcesIn("test").flatMap(({ path, text }) =>
     [...text.matchAll(/\brules? (\d+(?:(?:, | and )\d+)*)/g)]
@@ -192,13 +191,13 @@ test("all rules of test/core/RULES.md that tests cite exist", () => {
 });
 
 test("all tests that test/core/RULES.md names exist", () => {
-  const rules = readFileSync(join(root, "test/core/RULES.md"), "utf8");
+  const rules = readFileSync(join(ROOT, "test/core/RULES.md"), "utf8");
   const rows = [...rules.matchAll(/^\| .* \| +([./\w-]+): (.*?) +\|$/gm)];
   expect(rows).toHaveLength(33);
   const missing = rows.filter(
     ([, file = "", name = ""]) =>
-      !globSync(`test/core/${file}{,.slow}.test.ts`, { cwd: root }).some((path) =>
-        readFileSync(join(root, path), "utf8").includes(name),
+      !globSync(`test/core/${file}{,.slow}.test.ts`, { cwd: ROOT }).some((path) =>
+        readFileSync(join(ROOT, path), "utf8").includes(name),
       ),
   );
   expect(missing.map(([row]) => row)).toEqual([]);
@@ -214,7 +213,7 @@ test("the source code has no suppressed compiler errors or casts to any", () => 
 });
 
 test("the type checker reads all tests that assert types", () => {
-  const listed = readFileSync(join(root, "test/tsconfig.types.json"), "utf8");
+  const listed = readFileSync(join(ROOT, "test/tsconfig.types.json"), "utf8");
   const asserting = sourcesIn("test")
     .filter(({ text }) => /^ *(?:\/\/ @ts-expect-error|expectTypeOf)/m.test(text))
     .map(({ path }) => path.replace("test/", ""));

@@ -7,12 +7,13 @@ import { join } from "node:path";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import type { Results } from "../../bench/results.ts";
-import { PROGRAM } from "../tools/cli/support.ts";
-import { ROOT, newFolder, bench } from "./smoke.support.ts";
+import { temporaryFolder, PROGRAM } from "../tools/cli/support.ts";
+import { bench } from "./smoke.support.ts";
+import { ROOT } from "../support/paths.ts";
 
 /** Returns a package with the programs of this build in another place, and without the benchmark. */
 async function movedBuild(): Promise<string> {
-  const folder = await newFolder();
+  const folder = await temporaryFolder();
   const manifest = await readFile(join(ROOT, "package.json"), "utf8");
   await writeFile(join(folder, "package.json"), manifest.replaceAll("dist/bundles/", "moved/"));
   await symlink(join(ROOT, "dist/bundles"), join(folder, "moved"));
@@ -45,7 +46,7 @@ test.each([
   const args = `--only ${name} --clients 4 --json`;
 
   const { figures, failures } = JSON.parse(
-    (await bench(await newFolder(), args)).stdout,
+    (await bench(await temporaryFolder(), args)).stdout,
   ) as Results;
 
   expect(failures).toEqual([]);
@@ -72,7 +73,7 @@ test("--rtt adds one round trip to a write", async () => {
   const args = "--only writes --clients 1 --rtt 200 --seconds 1 --warm-up 0.0001 --json";
 
   const { figures, failures } = JSON.parse(
-    (await bench(await newFolder(), args)).stdout,
+    (await bench(await temporaryFolder(), args)).stdout,
   ) as Results;
 
   const median = figures.find(({ what }) => what === "median latency in ms")?.clusters[0]?.[0];
@@ -86,7 +87,7 @@ test("library measures each load with etcd's Raft library, and names its version
 }) => {
   skip(!existsSync("/usr/share/gocode/src/go.etcd.io/etcd/raft"), "Debian's sources are missing");
   const args = [PROGRAM, ..."bench --quick --only library --json".split(" ")];
-  const options = { cwd: await newFolder(), env: { ...process.env, BENCH_ETCD_RAFT: "" } };
+  const options = { cwd: await temporaryFolder(), env: { ...process.env, BENCH_ETCD_RAFT: "" } };
 
   const { stdout } = await promisify(execFile)(process.execPath, args, options);
 

@@ -10,12 +10,13 @@ import { text as streamText } from "node:stream/consumers";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import type { Results } from "../../bench/results.ts";
-import { PROGRAM } from "../tools/cli/support.ts";
+import { temporaryFolder, PROGRAM } from "../tools/cli/support.ts";
 import { installedCopy } from "../package/bundles.ts";
-import { ROOT, newFolder, bench } from "./smoke.support.ts";
+import { bench } from "./smoke.support.ts";
+import { ROOT } from "../support/paths.ts";
 
 test("the default run prints one table, says how to get etcd and Redis, and writes the page", async () => {
-  const folder = await newFolder();
+  const folder = await temporaryFolder();
 
   const { stdout, stderr } = await bench(folder, "--clients 1");
 
@@ -35,7 +36,7 @@ test("the default run prints one table, says how to get etcd and Redis, and writ
 });
 
 test("a library is found in the project of the current folder, and a missing one gives a hint", async () => {
-  const cwd = await newFolder();
+  const cwd = await temporaryFolder();
   await mkdir(join(cwd, "node_modules"));
   await symlink(join(ROOT, "node_modules/keyv"), join(cwd, "node_modules/keyv"));
   const args = [await installedCopy(), "bench", "--quick", "--only", "adapters"];
@@ -47,7 +48,7 @@ test("a library is found in the project of the current folder, and a missing one
 });
 
 test("--against refuses a folder without quorate", async () => {
-  await expect(bench(await newFolder(), "--against .")).rejects.toMatchObject({
+  await expect(bench(await temporaryFolder(), "--against .")).rejects.toMatchObject({
     code: 2,
     stderr: expect.stringContaining("--against takes a folder with the package.json") as string,
   });
@@ -65,7 +66,7 @@ test("figures are printed even if the HTML page cannot be written", async ({ ski
 });
 
 test("a temporary folder that does not exist is refused at the start", async () => {
-  const options = { cwd: await newFolder(), env: { TMPDIR: "/nonexistent" } };
+  const options = { cwd: await temporaryFolder(), env: { TMPDIR: "/nonexistent" } };
 
   const ended = promisify(execFile)(process.execPath, [PROGRAM, "bench", "--quick"], options);
 
@@ -77,7 +78,7 @@ test("a temporary folder that does not exist is refused at the start", async () 
 });
 
 test("closing the terminal leaves no temporary folder", async () => {
-  const folder = await newFolder();
+  const folder = await temporaryFolder();
   const running = spawn(process.execPath, [PROGRAM, "bench", "--only", "writes"], {
     cwd: folder,
     env: { ...process.env, TMPDIR: folder, PATH: "" },
@@ -93,7 +94,7 @@ test("closing the terminal leaves no temporary folder", async () => {
 test.each(["SIGINT", "SIGTERM"] as const)(
   "a run that %s stops prints what it has measured, and writes the page",
   async (signal) => {
-    const folder = await newFolder();
+    const folder = await temporaryFolder();
     const args = "bench --quick --only library --clients 1,2 --seconds 1".split(" ");
     const running = spawn(process.execPath, [PROGRAM, ...args], {
       cwd: folder,
@@ -113,7 +114,7 @@ test.each(["SIGINT", "SIGTERM"] as const)(
 );
 
 test("--state-machine measures a user's definition with its storage, and names a missing export", async () => {
-  const folder = await newFolder();
+  const folder = await temporaryFolder();
   const machine = `import { memoryStorage } from "${ROOT}dist/bundles/src/raft/index.js";
     export const storage = () => (console.log({ opened: true }), memoryStorage());
     export const stateMachine = { name: "list", initial: [], commands: { set: (all, n) => (all[n] = n), size: (all) => all.length } };`;
@@ -135,7 +136,7 @@ test("--state-machine measures a user's definition with its storage, and names a
 });
 
 test("--state-machine fails if a follower dies", async () => {
-  const folder = await newFolder();
+  const folder = await temporaryFolder();
   // Only the leader runs the workload. The first follower that applies a command ends.
   const machine = `import { mkdirSync } from "node:fs";
     let leads = false;
@@ -154,7 +155,7 @@ test("--state-machine fails if a follower dies", async () => {
 });
 
 test("--state-machine sets up a state, keeps a rate, and reports its memory, its stall, a restart and a failover", async () => {
-  const [folder, rate, stallMs, mib] = [await newFolder(), 40, 70, 24];
+  const [folder, rate, stallMs, mib] = [await temporaryFolder(), 40, 70, 24];
   await writeFile(
     join(folder, "large.mjs"),
     `import { Refusal } from "${ROOT}dist/bundles/src/raft/index.js";
@@ -190,7 +191,7 @@ test("--state-machine sets up a state, keeps a rate, and reports its memory, its
 });
 
 test("--state-machine also measures a full state machine, and refuses a rate that it cannot use", async () => {
-  const folder = await newFolder();
+  const folder = await temporaryFolder();
   await writeFile(
     join(folder, "full.mjs"),
     `export const stateMachine = () => ({ apply: (all) => all.map(() => 0), query() {}, async *snapshot() {}, async restore() {} });

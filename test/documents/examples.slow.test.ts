@@ -8,14 +8,12 @@
 import { spawnSync } from "node:child_process";
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { pathsIn } from "../support/paths.ts";
+import { ROOT, pathsIn } from "../support/paths.ts";
 
-const root = fileURLToPath(new URL("../..", import.meta.url));
-const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
+const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 /** The tutorials have no types, and `tutorials.slow.test.ts` runs them. */
-const guides = pathsIn(join(root, "docs")).filter(
+const guides = pathsIn(join(ROOT, "docs")).filter(
   (name) => name.endsWith(".md") && !name.startsWith("tutorials/"),
 );
 const documents = ["README.md", ...guides.map((name) => `docs/${name}`)];
@@ -82,7 +80,7 @@ function errorsIn(
   texts: readonly (readonly [document: string, text: string])[],
 ): readonly string[] {
   // In the folder of the package, so that the files can import it by name.
-  const folder = mkdtempSync(join(root, "dist", "documents-"));
+  const folder = mkdtempSync(join(ROOT, "dist", "documents-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const files = new Map(texts.flatMap(([document, text]) => [...filesOf(document, text)]));
   files.set("names.ts", textOf("test/documents/names.txt"));
@@ -91,7 +89,7 @@ function errorsIn(
     mkdirSync(dirname(join(folder, path)), { recursive: true });
     writeFileSync(join(folder, path), text);
   }
-  const tsc = join(root, "node_modules/typescript/bin/tsc");
+  const tsc = join(ROOT, "node_modules/typescript/bin/tsc");
   const { stdout, stderr } = spawnSync(process.execPath, [tsc], { cwd: folder, encoding: "utf8" });
   const output = (stdout + stderr).replaceAll(/\.md\/[\w-]+\.ts\((\d+),\d+\)/g, ".md:$1");
   return output.split("\n").filter((line) => line !== "");

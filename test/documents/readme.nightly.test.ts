@@ -3,7 +3,8 @@
 import { rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, onTestFinished, test } from "vitest";
-import { root, ownStorage, ownTransport, outputInFolder } from "./readme.support.ts";
+import { ownStorage, ownTransport, outputInFolder } from "./readme.support.ts";
+import { ROOT } from "../support/paths.ts";
 
 test.each([
   ["storage", ownStorage, "export default myStorage;"],
@@ -16,7 +17,7 @@ test.each([
       ([, code]) => code,
     );
     const [own = ""] = program.split(/^const \w+ = await /m);
-    const module = join(root, "dist/storage.ts");
+    const module = join(ROOT, "dist/storage.ts");
     writeFileSync(module, own + exported);
     onTestFinished(() => rmSync(module));
 

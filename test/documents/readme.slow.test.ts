@@ -18,21 +18,21 @@ import { freePorts, LONG_TIMEOUT_MS } from "../tools/cli/support.ts";
 import { World } from "../store/support/world.ts";
 import { guideText } from "../support/guides.ts";
 import {
-  root,
   ownStorage,
   ownTransport,
   workingFolder,
   outputOfFile,
   outputInFolder,
 } from "./readme.support.ts";
+import { ROOT } from "../support/paths.ts";
 
-const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
+const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 const readme = textOf("README.md");
 const machines = guideText("state-machine", "raft-clients", "test-state-machine");
 const jobs = guideText("jobs", "cron");
 const exampleOf = (name: string): string => textOf(`examples/${name}.ts`);
 const filesIn = (folder: string): readonly string[] =>
-  readdirSync(join(root, folder), { withFileTypes: true }).flatMap((entry) => {
+  readdirSync(join(ROOT, folder), { withFileTypes: true }).flatMap((entry) => {
     // An example can have been installed and built.
     if (/^(?:node_modules|build|dist|\.next|\.react-router|\.svelte-kit)$/.test(entry.name))
       return [];
@@ -48,7 +48,7 @@ const documents = [
   "SECURITY.md",
   ...paths.filter((path) => path.endsWith(".md")),
 ];
-const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
+const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as {
   readonly scripts: Record<string, string>;
   readonly exports: Record<string, { readonly default?: string }>;
 };
@@ -163,15 +163,15 @@ test("the example of the core lets a server that was cut off catch up from a sna
 test("the guide's Unix sockets work again after a kill", async () => {
   const [, program = ""] = /```ts\n([^]*?)```/.exec(ownTransport) ?? [];
   const [folder, script] = [workingFolder(), "dist/unix-sockets.ts"];
-  onTestFinished(() => rmSync(join(root, script)));
+  onTestFinished(() => rmSync(join(ROOT, script)));
   writeFileSync(
-    join(root, script),
+    join(ROOT, script),
     program.replace("console.log(", "process.kill(process.pid, 9), ("),
   );
   await expect(outputOfFile(script, folder)).rejects.toMatchObject({ signal: "SIGKILL" });
   expect(readdirSync(folder)).toContain("n1:1.sock");
 
-  writeFileSync(join(root, script), program);
+  writeFileSync(join(ROOT, script), program);
 
   expect(await outputOfFile(script, folder)).toBe("5\n");
 });
@@ -358,7 +358,7 @@ function startWorker(address: string, args: readonly string[]): Worker {
 
 test("the order service continues the jobs of a process that is killed", async () => {
   const address = await startStore();
-  const script = join(root, "dist", "readme-orders.ts");
+  const script = join(ROOT, "dist", "readme-orders.ts");
   // The same program with a shorter lease.
   const options = "{ endpoints: [$&], leaseTtlMs: 2_000 }";
   writeFileSync(script, exampleOf("orders").replace(/(?<=connect\()[^)]*/, options));
@@ -379,7 +379,7 @@ test("the order service continues the jobs of a process that is killed", async (
 });
 
 test("the example of a cron job runs its job, and ends after Ctrl-C", async () => {
-  const worker = startWorker(await startStore(), [join(root, "examples/cron.ts")]);
+  const worker = startWorker(await startStore(), [join(ROOT, "examples/cron.ts")]);
   await vi.waitFor(
     () => expect(worker.output).toMatch(/^the job runs with token \d+\n/),
     LONG_TIMEOUT_MS,
@@ -552,7 +552,7 @@ test("the documented simulation of a handler fails with the documented message, 
 /** Runs a program in this process. Its simulations use only this seed. Returns its output and, if it fails, the error. */
 async function simulationOf(text: string, seed: number): Promise<string> {
   // Each program needs its own name, because a module runs only once.
-  const script = join(root, "dist", `readme-simulation-${randomUUID()}.ts`);
+  const script = join(ROOT, "dist", `readme-simulation-${randomUUID()}.ts`);
   writeFileSync(script, text);
   vi.stubEnv("QUORATE_SEED", String(seed));
   const log = vi.spyOn(console, "log").mockReturnValue();
@@ -571,7 +571,7 @@ async function simulationOf(text: string, seed: number): Promise<string> {
 
 /** Runs a program in its own process. Returns its output and, if it fails, the error. */
 async function outputOf(text: string): Promise<string> {
-  const script = join(root, "dist", "readme-program-2.mjs");
+  const script = join(ROOT, "dist", "readme-program-2.mjs");
   writeFileSync(script, text);
   try {
     return (await promisify(execFile)(process.execPath, [script])).stdout;
@@ -599,7 +599,7 @@ test("all links in the documents lead to existing files and headings", () => {
 function leadsSomewhere(document: string, link: string): boolean {
   const [path = "", heading] = link.split("#");
   const target = path === "" ? document : join(document, "..", path);
-  if (!existsSync(join(root, target))) return false;
+  if (!existsSync(join(ROOT, target))) return false;
   if (heading === undefined) return true;
   const headings = [...textOf(target).matchAll(/^#+ (.*)$/gm)].map(([, text = ""]) => text);
   // The anchors that GitHub creates for headings.
@@ -630,7 +630,7 @@ test("all files and folders that the documents name exist", () => {
           !["", ".slow", ".nightly", ".separate"].some((tier) =>
             exists(`${name}${tier}.test.ts`),
           ) &&
-          !existsSync(join(root, name)),
+          !existsSync(join(ROOT, name)),
       )
       .map(([name]) => `${document}: ${name}`),
   );
@@ -639,7 +639,7 @@ test("all files and folders that the documents name exist", () => {
 
 test("all guides that the sources and the deployment files name exist", () => {
   const broken = paths
-    .filter((path) => /^deploy\/|\.ts$/.test(path) && statSync(join(root, path)).isFile())
+    .filter((path) => /^deploy\/|\.ts$/.test(path) && statSync(join(ROOT, path)).isFile())
     .flatMap((path) =>
       [...textOf(path).matchAll(/(?<![\w/])docs\/[\w/-]+\.md(?:#[\w-]+)?/g)]
         .filter(([link]) => !leadsSomewhere("README.md", link))
@@ -674,7 +674,7 @@ test("the table of entry points matches the exports of the package", async () =>
   const members = new Set([...node, "role", "leader", "members", "error", "stopped", "level"]);
   for (const [, path = "", what = ""] of rows) {
     const file = manifest.exports[path.replace("quorate", ".")]?.default ?? "";
-    const exported = (await import(join(root, file))) as object;
+    const exported = (await import(join(ROOT, file))) as object;
     const named = [...what.matchAll(/`(\w+)`/g)].map(([, name = ""]) => name);
     expect(named.filter((name) => !(name in exported) && !members.has(name))).toEqual([]);
   }
@@ -705,7 +705,7 @@ test("the functions and tests in the Figure 2 table exist", () => {
     for (const [, names = "", file = ""] of where.matchAll(
       /((?:`\w+`(?:, )?)+) \(([^)]+\.ts)\)/g,
     )) {
-      const source = readFileSync(join(root, "src/core", file), "utf8");
+      const source = readFileSync(join(ROOT, "src/core", file), "utf8");
       for (const [, name] of names.matchAll(/`(\w+)`/g)) {
         expect(source, `${name} of "${line}"`).toMatch(
           new RegExp(`^(export )?(function|class) ${name}\\b`, "m"),
@@ -713,7 +713,7 @@ test("the functions and tests in the Figure 2 table exist", () => {
       }
     }
     const [, file = "", name = ""] = /^([\w-]+): (.*)$/.exec(checked) ?? [];
-    expect(readFileSync(join(root, "test", "core", `${file}.test.ts`), "utf8"), line).toContain(
+    expect(readFileSync(join(ROOT, "test", "core", `${file}.test.ts`), "utf8"), line).toContain(
       name,
     );
   }

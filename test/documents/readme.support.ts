@@ -4,12 +4,11 @@ import { execFile } from "node:child_process";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { onTestFinished } from "vitest";
 import { guideText } from "../support/guides.ts";
+import { ROOT } from "../support/paths.ts";
 
-export const root = fileURLToPath(new URL("../..", import.meta.url));
 const ownParts = guideText("storage-and-transport").split(/^## /m);
 export const ownStorage = ownParts.find((section) => section.startsWith("Keep the log")) ?? "";
 export const ownTransport =
@@ -24,14 +23,14 @@ export function workingFolder(): string {
 
 /** Runs a file of the package. Returns its output. */
 export async function outputOfFile(path: string, cwd = workingFolder()): Promise<string> {
-  return (await promisify(execFile)(process.execPath, [join(root, path)], { cwd })).stdout;
+  return (await promisify(execFile)(process.execPath, [join(ROOT, path)], { cwd })).stdout;
 }
 
 /** Runs a program that writes data. Returns its output. */
 export async function outputInFolder(program: string): Promise<string> {
   // The script is inside of the package, so that it can import the package by name.
   const script = "dist/readme-store.ts";
-  writeFileSync(join(root, script), program);
-  onTestFinished(() => rmSync(join(root, script)));
+  writeFileSync(join(ROOT, script), program);
+  onTestFinished(() => rmSync(join(ROOT, script)));
   return await outputOfFile(script);
 }

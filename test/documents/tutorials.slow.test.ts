@@ -19,7 +19,8 @@ import { join } from "node:path";
 import { expect, test, vi } from "vitest";
 import { freeBasePort } from "../../bench/ports.ts";
 import { LONG_TIMEOUT_MS, temporaryFolder } from "../tools/cli/support.ts";
-import { ROOT, Running } from "../support/example.ts";
+import { Running } from "../support/example.ts";
+import { ROOT } from "../support/paths.ts";
 
 const STEP = new RegExp(
   [

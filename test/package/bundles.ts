@@ -3,21 +3,19 @@
 import { readFileSync } from "node:fs";
 import { cp, symlink } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { temporaryFolder } from "../tools/cli/support.ts";
-
-const root = fileURLToPath(new URL("../..", import.meta.url));
+import { ROOT } from "../support/paths.ts";
 
 /** Copies the bundles into a project that has only the dependencies of the package. Returns the path of the `quorate` command. */
 export async function installedCopy(): Promise<string> {
   const modules = join(await temporaryFolder(), "node_modules");
   for (const name of ["package.json", "dist/bundles"])
-    await cp(join(root, name), join(modules, "quorate", name), { recursive: true });
-  const { dependencies } = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
+    await cp(join(ROOT, name), join(modules, "quorate", name), { recursive: true });
+  const { dependencies } = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as {
     readonly dependencies: object;
   };
   for (const name of Object.keys(dependencies))
-    await symlink(join(root, "node_modules", name), join(modules, name), "junction");
+    await symlink(join(ROOT, "node_modules", name), join(modules, name), "junction");
   return join(modules, "quorate/dist/bundles/src/tools/cli/main.js");
 }
 

@@ -21,9 +21,10 @@ import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { ROOT } from "../support/paths.ts";
 import { connect } from "../../src/index.ts";
 import { freePorts, temporaryFolder } from "../tools/cli/support.ts";
-import { IDS, memberEnvironment, Project, ROOT, Running } from "../support/example.ts";
+import { IDS, memberEnvironment, Project, Running } from "../support/example.ts";
 import type { Environment } from "../support/example.ts";
 import { exampleReadme, guideText } from "../support/guides.ts";
 

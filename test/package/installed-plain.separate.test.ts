@@ -18,8 +18,9 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
-import { ROOT, Running } from "../support/example.ts";
+import { Running } from "../support/example.ts";
 import { freePorts } from "../tools/cli/support.ts";
+import { ROOT } from "../support/paths.ts";
 
 const folder = mkdtempSync(join(tmpdir(), "quorate-installed-"));
 

@@ -8,7 +8,6 @@ import { once } from "node:events";
 import { cp, mkdir, mkdtemp, readFile, rm, symlink, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { TcpClientLink } from "../../src/raft/transport/tcp-client.ts";
@@ -17,6 +16,7 @@ import { freePorts, temporaryFolder } from "../tools/cli/support.ts";
 import { serviceFor, SHOP } from "../store/embed/application.ts";
 import { strangers } from "../support/strangers.ts";
 import { certificate } from "../raft/transport/fixtures.ts";
+import { ROOT } from "../support/paths.ts";
 
 const TOOLS = [
   "bun@1.5.0",
@@ -28,8 +28,7 @@ const TOOLS = [
   "tsx@4.23.18",
 ];
 
-const root = fileURLToPath(new URL("../..", import.meta.url));
-const CERTIFICATES = join(root, "test/raft/transport/certificates");
+const CERTIFICATES = join(ROOT, "test/raft/transport/certificates");
 
 const folder = await mkdtemp(join(tmpdir(), "quorate-setups-"));
 /** The application, with the package and the tools in its `node_modules`. */
@@ -102,7 +101,7 @@ let tarball = "";
 beforeAll(async () => {
   await cp(new URL("application", import.meta.url), app, { recursive: true });
   await writeFile(join(app, "package.json"), '{ "type": "module" }');
-  const packed = await run(["npm", "pack", "--silent", "--pack-destination", app], root);
+  const packed = await run(["npm", "pack", "--silent", "--pack-destination", app], ROOT);
   tarball = join(app, packed);
   await run(["npm", "install", "--no-audit", tarball, ...TOOLS]);
 }, 600_000);
@@ -188,9 +187,9 @@ async function serviceWith(name: string): Promise<string> {
 describe("a service in TypeScript whose member has a thread", () => {
   test("the output of tsc runs", async () => {
     const service = await serviceWith("./shop.js");
-    const types = ["--types", "node", "--typeRoots", join(root, "node_modules/@types")];
+    const types = ["--types", "node", "--typeRoots", join(ROOT, "node_modules/@types")];
     const options = ["--strict", "--skipLibCheck", "--module", "nodenext", "--outDir", "out"];
-    await run([join(root, "node_modules/.bin/tsc"), ...types, ...options, "main.ts"], service);
+    await run([join(ROOT, "node_modules/.bin/tsc"), ...types, ...options, "main.ts"], service);
     expect(await run([process.execPath, "out/main.js"], service)).toBe("5");
   });
 

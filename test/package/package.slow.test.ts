@@ -3,13 +3,13 @@
 import { execFile } from "node:child_process";
 import { globSync, readFileSync, statSync } from "node:fs";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { beforeAll, describe, expect, onTestFinished, test } from "vitest";
 import { embed } from "../../src/index.ts";
 import { silentLogger } from "../../src/raft/util/logging.ts";
 import { freePorts, quorate, temporaryFolder } from "../tools/cli/support.ts";
 import { modulesIn } from "./bundles.ts";
+import { ROOT } from "../support/paths.ts";
 
 /** Limits for `node_modules/quorate`. A file takes whole blocks on the disk. */
 const MAX_FILES = 650;
@@ -29,12 +29,11 @@ interface PackedFile {
   readonly size: number;
 }
 
-const root = fileURLToPath(new URL("../..", import.meta.url));
-const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
+const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 const manifest = JSON.parse(textOf("package.json")) as Manifest;
 
 async function outputOf(program: string, ...operands: readonly string[]): Promise<string> {
-  return (await promisify(execFile)(program, operands, { cwd: root })).stdout;
+  return (await promisify(execFile)(program, operands, { cwd: ROOT })).stdout;
 }
 
 async function exportsOf(paths: readonly string[]): Promise<unknown> {
@@ -55,7 +54,7 @@ test("only the dependencies whose internals or exact bytes the package needs are
   const pinned = Object.entries(manifest.dependencies).filter(([, range]) => /^\d/.test(range));
   expect(pinned.map(([name]) => name)).toEqual(["classic-level", "koffi", "msgpackr"]);
   // `level` accepts any classic-level 3.x, so it would bypass the pin.
-  const sources = globSync("src/**/*.ts", { cwd: root });
+  const sources = globSync("src/**/*.ts", { cwd: ROOT });
   expect(sources.filter((path) => /(?:from |import\()"level"/.test(textOf(path)))).toEqual([]);
 });
 
@@ -121,7 +120,7 @@ describe("the packed files", () => {
 
   test("the package has each module only once, in a bundle", () => {
     const scripts = files.map(({ path }) => path).filter((path) => /^dist\/.*\.js$/.test(path));
-    const modules = scripts.flatMap((path) => modulesIn(join(root, path)));
+    const modules = scripts.flatMap((path) => modulesIn(join(ROOT, path)));
 
     expect(scripts.filter((path) => !path.startsWith("dist/bundles/"))).toEqual([]);
     expect(modules).toContain("dist/src/raft/errors.js");

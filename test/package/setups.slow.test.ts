@@ -3,7 +3,6 @@
 import { execFile } from "node:child_process";
 import { cp, mkdir, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { simulate } from "../../sim/user-code/index.ts";
@@ -11,8 +10,7 @@ import { jsonCommand, jsonState } from "../../src/raft/index.ts";
 import { stateMachineConformance } from "../../src/store/testing/index.ts";
 import { Journal } from "../support/journal.ts";
 import { temporaryFolder } from "../tools/cli/support.ts";
-
-const root = fileURLToPath(new URL("../..", import.meta.url));
+import { ROOT } from "../support/paths.ts";
 
 const counter = () =>
   jsonState({
@@ -98,14 +96,14 @@ const isNeeded = (path: string): boolean => !/\.(?:map|ts)$|\/(?:kv|cli|dashboar
 /** Copies the built code to a place where it finds only these packages, like a bundle. */
 async function libraryWith(...packages: readonly string[]): Promise<string> {
   const library = await temporaryFolder();
-  await cp(join(root, "dist/src"), join(library, "dist/src"), {
+  await cp(join(ROOT, "dist/src"), join(library, "dist/src"), {
     recursive: true,
     filter: isNeeded,
   });
   await writeFile(join(library, "package.json"), '{ "type": "module" }');
   await mkdir(join(library, "node_modules"));
   for (const name of ["msgpackr", "sorted-btree", ...packages])
-    await symlink(join(root, "node_modules", name), join(library, "node_modules", name));
+    await symlink(join(ROOT, "node_modules", name), join(library, "node_modules", name));
   return library;
 }
 
@@ -119,7 +117,7 @@ test("a member without koffi says that a bundle must leave quorate external", as
 
 test("a member whose koffi lacks its binary says which files to deploy", async () => {
   const library = await libraryWith("classic-level");
-  await cp(join(root, "node_modules/koffi"), join(library, "node_modules/koffi"), {
+  await cp(join(ROOT, "node_modules/koffi"), join(library, "node_modules/koffi"), {
     recursive: true,
   });
 
@@ -137,12 +135,12 @@ test.each(["missing", "for another system"])(
   async (kind) => {
     const library = await libraryWith("koffi", "abstract-level", "module-error", "node-gyp-build");
     const name = "node_modules/classic-level";
-    await cp(join(root, name), join(library, name), {
+    await cp(join(ROOT, name), join(library, name), {
       recursive: true,
       filter: (path) => !/(?:prebuilds|deps)$/.test(path),
     });
     const binary = `node_modules/classic-level/prebuilds/${process.platform}-${process.arch}/classic-level.node`;
-    if (kind !== "missing") await cp(join(root, "LICENSE"), join(library, binary));
+    if (kind !== "missing") await cp(join(ROOT, "LICENSE"), join(library, binary));
 
     expect(await openIn(library)).toEqual([
       expect.stringMatching(/^RAFT_UNSUPPORTED .*npm rebuild classic-level/),
@@ -155,7 +153,7 @@ test("a member that Node's permission model restricts says how to start it", asy
   const permission = flags.has("--permission") ? "--permission" : "--experimental-permission";
   const advice: unknown = expect.stringMatching(/^RAFT_UNSUPPORTED .*without --permission/);
 
-  expect(await openIn(root, [permission, "--allow-fs-read=*"])).toEqual([advice, advice]);
+  expect(await openIn(ROOT, [permission, "--allow-fs-read=*"])).toEqual([advice, advice]);
   const withoutAddons = [permission, "--allow-fs-read=*", "--allow-fs-write=*"];
-  expect(await openIn(root, withoutAddons)).toEqual([advice, advice]);
+  expect(await openIn(ROOT, withoutAddons)).toEqual([advice, advice]);
 });

@@ -8,21 +8,20 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { Command, type CommandUnknownOpts } from "commander";
 import { API, SymbolFlags } from "typescript/sync";
 import type { Checker, Symbol as Declared, Type } from "typescript/sync";
 import { beforeAll, expect, test } from "vitest";
 import { COMMANDS } from "../../src/tools/cli/run.ts";
 import { declarationsOf } from "./declarations.ts";
+import { ROOT } from "../support/paths.ts";
 
-const root = fileURLToPath(new URL("../..", import.meta.url));
 const load = createRequire(import.meta.url);
-const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as {
+const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8")) as {
   readonly exports: Record<string, { readonly types?: string }>;
 };
 const ENTRY_POINTS = Object.entries(manifest.exports).flatMap(([path, { types }]) =>
-  types === undefined ? [] : [{ path: path.replace(".", "quorate"), file: join(root, types) }],
+  types === undefined ? [] : [{ path: path.replace(".", "quorate"), file: join(ROOT, types) }],
 );
 
 interface Export {
@@ -41,11 +40,11 @@ let problems: readonly string[];
 beforeAll(() => {
   const folder = mkdtempSync(join(tmpdir(), "quorate-surface-"));
   const config = join(folder, "tsconfig.json");
-  const typeRoots = [join(root, "node_modules", "@types")];
+  const typeRoots = [join(ROOT, "node_modules", "@types")];
   const compilerOptions = { strict: true, module: "nodenext", types: ["node"], typeRoots };
   const files = ENTRY_POINTS.map(({ file }) => file);
   writeFileSync(config, JSON.stringify({ compilerOptions, files }));
-  const api = new API({ cwd: root });
+  const api = new API({ cwd: ROOT });
   try {
     const project = api.createSnapshot({ openProjects: [config] }).getConfiguredProject(config);
     if (project === undefined) throw new Error("the compiler has not opened the project");
@@ -69,7 +68,7 @@ beforeAll(() => {
 }, 60_000);
 
 function isOwn(file: string): boolean {
-  return file.toLowerCase().startsWith(join(root, "dist").toLowerCase());
+  return file.toLowerCase().startsWith(join(ROOT, "dist").toLowerCase());
 }
 
 function exportOf(checker: Checker, path: string, exported: Declared): Export {

@@ -2,8 +2,7 @@
 
 import { execFile, spawn } from "node:child_process";
 import { once } from "node:events";
-import { mkdtemp, readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readdir, readFile, rm, stat, writeFile } from "node:fs/promises";
 import { dirname, extname, join } from "node:path";
 import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
@@ -191,7 +190,7 @@ test("explore prints the number of states, and whether all were explored", async
 });
 
 test("a single run prints the path of its report, and that it used one thread", async () => {
-  const page = join(await mkdtemp(join(tmpdir(), "quorate-sim-")), "run.html");
+  const page = join(await temporaryFolder(), "run.html");
   const args = ["--seed", "20", "--seconds", "1", "--workers", "2", "--report", page];
   const { stdout } = await run(process.execPath, [built("main.js"), ...args]);
   expect(stdout).toContain(" on one thread\n");

@@ -7,11 +7,9 @@ import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from "nod
 import { request } from "node:http";
 import { join } from "node:path";
 import { json } from "node:stream/consumers";
-import { fileURLToPath } from "node:url";
 import { onTestFinished, vi } from "vitest";
 import { LONG_TIMEOUT_MS, temporaryFolder } from "../tools/cli/support.ts";
-
-export const ROOT = fileURLToPath(new URL("../..", import.meta.url));
+import { ROOT } from "./paths.ts";
 
 export const IDS = ["n1", "n2", "n3"] as const;
 

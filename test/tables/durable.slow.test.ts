@@ -4,17 +4,15 @@ import { randomBytes } from "node:crypto";
 import {
   existsSync,
   mkdirSync,
-  mkdtempSync,
   readdirSync,
   readFileSync,
   rmSync,
   statSync,
   writeFileSync,
 } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { crc32 } from "node:zlib";
-import { afterEach, expect, test } from "vitest";
+import { expect, test } from "vitest";
 import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import type { StateTable, Tables, ValueCodec } from "../../src/raft/interfaces/tables.ts";
 import { fileStorage } from "../../src/raft/storage/file-storage.ts";
@@ -24,6 +22,7 @@ import { memoryTables } from "../../src/tables/memory.ts";
 import { decode, encode } from "../../src/raft/codec/msgpack.ts";
 import { command, identity, write } from "../raft/storage/support.ts";
 import { numberCodec, TestDisk } from "./support.ts";
+import { temporaryFolder } from "../tools/cli/support.ts";
 
 interface Opened {
   readonly tables: Tables;
@@ -274,18 +273,12 @@ test("a failed batch rejects the flush, and the state of the last flush is found
   expect(valuesOf(found)).toEqual(new Set([1]));
 });
 
-const folders: string[] = [];
-afterEach(() => {
-  for (const folder of folders.splice(0)) rmSync(folder, { recursive: true });
-});
-
 test.each([
   ["the list of files is damaged", /^MANIFEST/, 30],
   ["the list of files is lost", /^MANIFEST/, undefined],
   ["the file CURRENT is damaged", /^CURRENT/, 0],
 ])("a LevelDB database is replaced by an empty one if %s", async (_, name, position) => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-  folders.push(folder);
+  const folder = await temporaryFolder();
   const opened = await open(levelTables(folder));
   await flushBoth(opened, 1);
   await opened.tables.durable?.close();
@@ -313,8 +306,7 @@ function tableIn(path: string): string | undefined {
 }
 
 test("records reports a record as damaged if changed bits in a filter of LevelDB hide it from get", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-  folders.push(folder);
+  const folder = await temporaryFolder();
   const keys = Array.from({ length: 300 }, (_, at) => String(1000 + at));
   const first = await open(levelTables(folder));
   for (const key of keys) first.left.set(key, 1);
@@ -339,8 +331,7 @@ test("records reports a record as damaged if changed bits in a filter of LevelDB
 });
 
 test("a damaged LevelDB database is kept until a whole other state is flushed", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-  folders.push(folder);
+  const folder = await temporaryFolder();
   const first = await open(levelTables(folder));
   await flushBoth(first, 1);
   await first.tables.durable?.close();
@@ -372,8 +363,7 @@ test("a damaged LevelDB database is kept until a whole other state is flushed", 
 });
 
 test("a new LevelDB database leaves foreign files in the folder for damaged ones", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-  folders.push(folder);
+  const folder = await temporaryFolder();
   mkdirSync(join(folder, "damaged"));
   for (const name of ["notes", "000005.ldb"]) writeFileSync(join(folder, "damaged", name), "");
 
@@ -385,8 +375,7 @@ test("a new LevelDB database leaves foreign files in the folder for damaged ones
 });
 
 test("a LevelDB database returns the space of a range that is deleted", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-  folders.push(folder);
+  const folder = await temporaryFolder();
   const store = new LevelTableStore(folder);
   await store.open({ isNew: false });
   const records = Array.from(
@@ -403,16 +392,14 @@ test("a LevelDB database returns the space of a range that is deleted", async ()
 });
 
 test("tables refuse a folder in which LevelDB would take the log of the member for its file LOG", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-  folders.push(folder);
+  const folder = await temporaryFolder();
   mkdirSync(join(folder, process.platform === "win32" ? "log" : "LOG"));
 
   await expect(open(levelTables(folder))).rejects.toMatchObject({ code: "RAFT_INVALID_OPTION" });
 });
 
 test("a new database does not delete other files in its folder, such as the log of the member (only Linux: log and LOG must differ)", async () => {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-  folders.push(folder);
+  const folder = await temporaryFolder();
   const storage = fileStorage(folder);
   await storage.open(identity);
   await storage.write(write(1, { entries: [command(1, 1)] }));
@@ -520,8 +507,7 @@ test("an empty value of a TextEncoder does not count as damaged", async () => {
 test.each(["ж", "語", "😀"])(
   "a key with many %s is found on the disk, whichever keys were read before",
   async (character) => {
-    const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-    folders.push(folder);
+    const folder = await temporaryFolder();
     const keys = ["", "a", "aa", "aaa"].map((start) => start + character.repeat(100));
     const first = await open(levelTables(folder));
     for (const [value, key] of keys.entries()) first.left.set(key, value);
@@ -543,8 +529,7 @@ test.each(["ж", "語", "😀"])(
 test.each([false, true])(
   "a key that is deleted while a range is being read does not come back after compactions (looksUp: %s)",
   async (looksUp) => {
-    const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-    folders.push(folder);
+    const folder = await temporaryFolder();
     const store = new LevelTableStore(folder);
     await store.open({ isNew: false });
     const change = (key: string, value?: Uint8Array) =>
@@ -571,8 +556,7 @@ test.each([false, true])(
 test.each([false, true])(
   "a range of a LevelDB database keeps its records while they are deleted and compacted (looksUp: %s)",
   async (looksUp) => {
-    const folder = mkdtempSync(join(tmpdir(), "quorate-"));
-    folders.push(folder);
+    const folder = await temporaryFolder();
     const store = new LevelTableStore(folder);
     await store.open({ isNew: false });
     const records = ["a", "b", "c", "d"].map((key) => [key, randomBytes(2 ** 20)] as const);

@@ -23,6 +23,7 @@ import type { Action } from "../schedule/action.ts";
 import type { Rng } from "../util/random.ts";
 import { all, type Effect, type FaultWorld } from "./fault-world.ts";
 import type { OfflineData, SimProcess } from "./process.ts";
+import { inTurn } from "../util/in-turn.ts";
 
 const CLUSTER_NAME = "quorate";
 /** The first log index of a new cluster is the wall time multiplied by this. */
@@ -217,8 +218,4 @@ async function bootstrap(
   world.onNewCluster();
   world.onRecovered(firstMember, entries);
   for (const other of all(world)) if (other !== slot) world.operator.renew(other);
-}
-
-async function* inTurn(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
-  yield* chunks;
 }

@@ -13,6 +13,7 @@ import { applyTo, checksumIn, checksumMachine, numberIn } from "./machine.ts";
 import type { Records } from "./machine.ts";
 import { withoutSessions } from "./metadata-machine.ts";
 import type { DirectCall } from "./workload.ts";
+import { inTurn } from "../util/in-turn.ts";
 
 /** The state of the state machine after a committed entry. */
 interface State {
@@ -151,8 +152,4 @@ function areSame(a: Records, b: Records): boolean {
   const isInB = ([key, value]: readonly [string, Uint8Array]): boolean =>
     Buffer.compare(value, b.get(key) ?? new Uint8Array(0)) === 0;
   return a.size === b.size && [...a].every(isInB);
-}
-
-async function* inTurn(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
-  yield* chunks;
 }

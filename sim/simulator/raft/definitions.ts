@@ -44,6 +44,7 @@ import { SCHEMA, type Input, type Name } from "./program.ts";
 import { NAME, Replicas, withCrowds, type Replica } from "./replicas.ts";
 import type { SeenRun } from "./runs.ts";
 import type { DirectCall, Send } from "./workload.ts";
+import { inTurn } from "../util/in-turn.ts";
 
 /** Minimum duration of the faults in milliseconds, in which a release has time for its steps. */
 const MIN_DURATION_MS = 6000;
@@ -587,10 +588,6 @@ function isPart({ golden }: Ghost, index: number): boolean {
   const entry = golden.at(index)?.entry;
   const command = entry?.kind === "command" ? decodeSessionCommand(entry.payload) : undefined;
   return command?.type === "plain" && hasMark(command.payload, MARK.part);
-}
-
-async function* inTurn(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
-  yield* chunks;
 }
 
 function ignore(): void {}

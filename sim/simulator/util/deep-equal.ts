@@ -1,12 +1,13 @@
 /** Compares plain data. */
 
 import { isDate } from "node:util/types";
+import { isObject } from "../../../src/raft/util/objects.ts";
 
 /** Returns whether two values of plain data (JSON types, bytes and dates) are equal. A property that is `undefined` counts as missing. */
 export function deepEqual(a: unknown, b: unknown): boolean {
   if (a === b) return true;
   if (Array.isArray(a) && Array.isArray(b)) return equalLists(a, b);
-  if (!isRecord(a) || !isRecord(b)) return false;
+  if (!isObject(a) || !isObject(b)) return false;
   if (a instanceof Uint8Array && b instanceof Uint8Array) return Buffer.compare(a, b) === 0;
   const arePlain = a.constructor === Object && b.constructor === Object;
   if (!arePlain && (isDate(a) || isDate(b)))
@@ -27,8 +28,4 @@ function equalLists(a: readonly unknown[], b: readonly unknown[]): boolean {
   if (a.length !== b.length) return false;
   for (let at = 0; at < a.length; at += 1) if (!deepEqual(a[at], b[at])) return false;
   return true;
-}
-
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null;
 }

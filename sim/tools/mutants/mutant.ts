@@ -5,6 +5,7 @@
 
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
+import { isObject } from "../../../src/raft/util/objects.ts";
 
 /** Source text, as one line or several. */
 type Lines = string | readonly string[];
@@ -75,7 +76,7 @@ export function textOf(lines: Lines): string {
 }
 
 function mutantFrom(value: unknown): Mutant | undefined {
-  if (!isRecord(value)) return undefined;
+  if (!isObject(value)) return undefined;
   const { id, what, breaks, changes = [], profile, waits, equivalent } = value;
   if (typeof id !== "string" || typeof what !== "string" || !isTexts(breaks)) return undefined;
   if (!Array.isArray(changes) || !changes.every(isChange)) return undefined;
@@ -89,7 +90,7 @@ function mutantFrom(value: unknown): Mutant | undefined {
 
 function isChange(value: unknown): value is Change {
   return (
-    isRecord(value) &&
+    isObject(value) &&
     typeof value["file"] === "string" &&
     [value["find"], value["replace"]].every((text) => typeof text === "string" || isTexts(text))
   );
@@ -97,8 +98,4 @@ function isChange(value: unknown): value is Change {
 
 function isTexts(value: unknown): value is readonly string[] {
   return Array.isArray(value) && value.every((each) => typeof each === "string");
-}
-
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === "object" && value !== null;
 }

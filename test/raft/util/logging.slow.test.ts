@@ -6,7 +6,7 @@ import { closeSync, openSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
-import { ROOT } from "../../support/example.ts";
+import { ROOT } from "../../support/paths.ts";
 import { temporaryFolder } from "../../tools/cli/support.ts";
 import { throttled } from "../../../src/raft/util/logging.ts";
 

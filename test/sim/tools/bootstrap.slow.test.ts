@@ -1,17 +1,16 @@
 /** Explores the bootstrap of a cluster with the real protocol, and with a bug in it. */
 
-import { mkdtempSync, rmSync } from "node:fs";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 import { expect, test } from "vitest";
 import {
   exploreBootstrap,
   type BootstrapSetup,
 } from "../../../sim/tools/model-checker/bootstrap.ts";
 import { copyMutated } from "./mutated.ts";
+import { ROOT } from "../../support/paths.ts";
+import { temporaryFolder } from "../../tools/cli/support.ts";
 
-const root = fileURLToPath(new URL("../../..", import.meta.url));
 const three = [["abc"], ["abc"], ["abc"]];
 
 test.each([
@@ -71,15 +70,11 @@ test.each([
 });
 
 async function exploreMutated(find: string, replace: string, setup: BootstrapSetup) {
-  const folder = mkdtempSync(join(tmpdir(), "quorate-bootstrap-"));
-  try {
-    copyMutated(root, folder, [{ file: "src/core/bootstrap.ts", find, replace }]);
-    const url = pathToFileURL(join(folder, "sim", "tools", "model-checker", "bootstrap.ts")).href;
-    const changed = (await import(url)) as { exploreBootstrap: typeof exploreBootstrap };
-    return changed.exploreBootstrap(setup).found?.violation;
-  } finally {
-    rmSync(folder, { recursive: true, force: true });
-  }
+  const folder = await temporaryFolder();
+  copyMutated(ROOT, folder, [{ file: "src/core/bootstrap.ts", find, replace }]);
+  const url = pathToFileURL(join(folder, "sim", "tools", "model-checker", "bootstrap.ts")).href;
+  const changed = (await import(url)) as { exploreBootstrap: typeof exploreBootstrap };
+  return changed.exploreBootstrap(setup).found?.violation;
 }
 
 test.each([

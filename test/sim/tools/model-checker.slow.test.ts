@@ -10,7 +10,8 @@ import { Worlds, type World } from "../../../sim/tools/model-checker/world.ts";
 import { beginningOf, type Setup } from "../../../sim/tools/model-checker/beginning.ts";
 import type { Message } from "../../../src/core/message.ts";
 import { readMutants } from "../../../sim/tools/mutants/mutant.ts";
-import { root, setupOf, copyWith } from "./model-checker.support.ts";
+import { setupOf, copyWith } from "./model-checker.support.ts";
+import { ROOT } from "../../support/paths.ts";
 
 describe("no property is violated", () => {
   test.each([
@@ -158,7 +159,7 @@ function bySimpleSearch(setup: Setup): ReadonlySet<string> {
 }
 
 describe("known bugs of the core", () => {
-  const mutants = readMutants(join(root, "test", "mutants"));
+  const mutants = readMutants(join(ROOT, "test", "mutants"));
   const elections = setupOf(3, { timeouts: 2 });
   const crashes = setupOf(3, { timeouts: 2, crashes: 1 });
   const slowDisks = setupOf(3, { timeouts: 1, slowWrites: 1 });

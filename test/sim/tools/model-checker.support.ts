@@ -3,7 +3,7 @@
 import { mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 import { onTestFinished } from "vitest";
 import type { explore } from "../../../sim/tools/model-checker/explore.ts";
 import type { storyOf } from "../../../sim/tools/model-checker/story.ts";
@@ -11,8 +11,7 @@ import type { Budget } from "../../../sim/tools/model-checker/budget.ts";
 import type { Setup } from "../../../sim/tools/model-checker/beginning.ts";
 import type { Change } from "../../../sim/tools/mutants/mutant.ts";
 import { copyMutated } from "./mutated.ts";
-
-export const root = fileURLToPath(new URL("../../..", import.meta.url));
+import { ROOT } from "../../support/paths.ts";
 
 const NOTHING: Budget = {
   timeouts: 0,
@@ -41,7 +40,7 @@ export async function copyWith(name: string, changes: readonly Change[]): Promis
   const folder = mkdtempSync(join(tmpdir(), "quorate-explore-"));
   onTestFinished(() => rmSync(folder, { recursive: true, force: true }));
   const own = join(folder, name);
-  copyMutated(root, own, changes);
+  copyMutated(ROOT, own, changes);
   const url = (file: string): string =>
     pathToFileURL(join(own, "sim", "tools", "model-checker", file)).href;
   const parts: unknown[] = [await import(url("explore.ts")), await import(url("story.ts"))];

@@ -6,7 +6,8 @@ import { describe, expect, test } from "vitest";
 import { listed } from "../../../sim/tools/mutants/found.ts";
 import { changed, WITHOUT_ASSERTIONS } from "../../../sim/tools/mutants/mutant.ts";
 import { row, scoreOf } from "../../../sim/tools/mutants/table.ts";
-import { root, mutants } from "./mutants.support.ts";
+import { mutants } from "./mutants.support.ts";
+import { ROOT } from "../../support/paths.ts";
 
 describe("mutants", () => {
   test.each(mutants.map((mutant) => [mutant.id, mutant] as const))(
@@ -15,10 +16,10 @@ describe("mutants", () => {
       const all = [...changes, ...WITHOUT_ASSERTIONS];
       for (const { file } of all) {
         const own = all.filter((change) => change.file === file);
-        const source = own.reduce(changed, readFileSync(join(root, file), "utf8"));
+        const source = own.reduce(changed, readFileSync(join(ROOT, file), "utf8"));
         // A module that a mutant imports can have moved.
         for (const [, path = ""] of source.matchAll(/from "(\..*)";/g))
-          expect(existsSync(join(root, file, "..", path)), path).toBe(true);
+          expect(existsSync(join(ROOT, file, "..", path)), path).toBe(true);
       }
     },
   );
@@ -43,10 +44,10 @@ test.each([
   ["--profile", "fast", "--profile must be one of default, calm"],
   ["--seeds", "2e3", "--seeds must be a whole number from 1 to 10000000, not 2e3"],
 ])("npm run mutants refuses %s %s", async (option, value, text) => {
-  const program = join(root, "dist", "sim", "tools", "mutants", "main.js");
+  const program = join(ROOT, "dist", "sim", "tools", "mutants", "main.js");
   // This mutant waits for a missing feature, so it would not be run.
   const args = [program, "--only", "N18", option, value];
-  const ended: unknown = await promisify(execFile)(process.execPath, args, { cwd: root }).catch(
+  const ended: unknown = await promisify(execFile)(process.execPath, args, { cwd: ROOT }).catch(
     (error: unknown) => error,
   );
   expect(ended).toMatchObject({ code: 2, stderr: expect.stringContaining(text) as string });

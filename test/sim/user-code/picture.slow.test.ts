@@ -4,8 +4,6 @@
  *     PICTURE=docs/images/simulation-report.png npx vitest run test/sim/user-code/picture.slow.test.ts
  */
 
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { chromium } from "playwright-core";
@@ -13,6 +11,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { scenario } from "../../../sim/user-code/index.ts";
 import type { AppliedCommand, StateMachine } from "../../../src/raft/index.ts";
 import { CHROMIUM, CHROMIUM_OPTIONS, WHY_NOT } from "../../support/chromium.ts";
+import { temporaryFolder } from "../../tools/cli/support.ts";
 
 const path = process.env["PICTURE"];
 
@@ -50,8 +49,7 @@ test("the picture shows a member that returns a wrong result after a restart fro
 }) => {
   skip(path === undefined, "only makes a picture if PICTURE names the file");
   skip(CHROMIUM === undefined, WHY_NOT);
-  const folder = await mkdtemp(join(tmpdir(), "quorate-picture-"));
-  onTestFinished(() => rm(folder, { recursive: true }));
+  const folder = await temporaryFolder();
   const report = join(folder, "run.html");
   const options = { stateMachine: () => new Tickets(), snapshot: { everyEntries: 5 }, report };
   const run = scenario(options, async (cluster) => {

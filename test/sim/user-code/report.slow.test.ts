@@ -1,15 +1,14 @@
 /** Tests of the page that `simulate` writes. `test/sim/simulator/report` tests what such a page draws. */
 
-import { mkdtemp, readFile, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
+import { readFile } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, test } from "vitest";
 import { simulate, type SimulationError } from "../../../sim/user-code/index.ts";
 import { Hoarder, Tally, workload } from "./machines.ts";
+import { temporaryFolder } from "../../tools/cli/support.ts";
 
 test("the page of simulate shows the run with the violation, or the first run if there is none", async () => {
-  const folder = await mkdtemp(join(tmpdir(), "quorate-page-"));
-  onTestFinished(() => rm(folder, { recursive: true }));
+  const folder = await temporaryFolder();
   const report = join(folder, "run.html");
   const right = { stateMachine: () => new Tally(), workload, members: 3, durationMs: 500, runs: 1 };
   const wrong = { ...right, stateMachine: () => new Hoarder(), runs: 20, shrinkRuns: 0 };

@@ -3,13 +3,11 @@
 import { execFile } from "node:child_process";
 import { mkdir, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { temporaryFolder } from "../../tools/cli/support.ts";
+import { ROOT } from "../../support/paths.ts";
 
 type Files = Readonly<Record<string, string>>;
-
-const root = fileURLToPath(new URL("../../..", import.meta.url));
 
 /** A TypeScript file with a module. */
 export const SHOP = `
@@ -40,7 +38,7 @@ export function serviceFor(name: string): string {
 export async function application(files: Files): Promise<string> {
   const folder = await temporaryFolder();
   await mkdir(join(folder, "node_modules"));
-  await symlink(root, join(folder, "node_modules/quorate"), "junction");
+  await symlink(ROOT, join(folder, "node_modules/quorate"), "junction");
   for (const [name, text] of Object.entries({ "package.json": '{ "type": "module" }', ...files }))
     await writeFile(join(folder, name), text);
   return folder;

@@ -6,8 +6,9 @@ import { join } from "node:path";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createSecret } from "../../../src/index.ts";
 import { freePorts, LONG_TIMEOUT_MS, quorate } from "../../tools/cli/support.ts";
-import { ask, IDS, memberEnvironment, Project, ROOT } from "../../support/example.ts";
+import { ask, IDS, memberEnvironment, Project } from "../../support/example.ts";
 import { exampleReadme, FRAMEWORKS, guideText } from "../../support/guides.ts";
+import { ROOT } from "../../support/paths.ts";
 
 const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 

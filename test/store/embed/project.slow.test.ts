@@ -11,10 +11,10 @@ import { systemClock } from "../../../src/raft/interfaces/clock.ts";
 import { readMemberInfo } from "../../../src/replicate/member/member-info.ts";
 import { clientSettings, DEFAULT_ENDPOINTS } from "../../../src/tools/cli/arguments.ts";
 import { LONG_TIMEOUT_MS, quorate, temporaryFolder } from "../../tools/cli/support.ts";
-import { ROOT } from "../../support/example.ts";
 import { modulesIn } from "../../package/bundles.ts";
 import { run } from "./application.ts";
 import { Lines, nextThread, start, threeMembers } from "./members.ts";
+import { ROOT } from "../../support/paths.ts";
 
 test("messages that a watcher or an agent sends from the member's thread do not reach embed", async () => {
   const files = {

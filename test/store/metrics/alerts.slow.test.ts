@@ -3,7 +3,7 @@
 import { spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 import { expect, onTestFinished, test } from "vitest";
 import { connect } from "../../../src/index.ts";
 import {
@@ -13,9 +13,9 @@ import {
   startMember,
   temporaryFolder,
 } from "../../tools/cli/support.ts";
+import { ROOT } from "../../support/paths.ts";
 
-const root = fileURLToPath(new URL("../../..", import.meta.url));
-const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
+const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 const alerts = textOf("deploy/alerts.yaml");
 const hasPromtool = spawnSync("promtool", ["--version"]).status === 0;
 
@@ -115,7 +115,7 @@ test("a member reports what the alerts and the dashboard ask for", async () => {
   const modules = join(folder, "shop.mjs");
   writeFileSync(
     modules,
-    `import { defineModule, table } from "${pathToFileURL(join(root, "dist/bundles/src/index.js")).href}";
+    `import { defineModule, table } from "${pathToFileURL(join(ROOT, "dist/bundles/src/index.js")).href}";
     const users = table().migrate("first", (row) => row).unique("byEmail", "email");
     export const shop = defineModule("shop", { tables: { users } });`,
   );
@@ -180,7 +180,7 @@ test.runIf(hasPromtool)(
       expr: `(${query}) and vector(0) > 1`,
       exp_samples: [],
     }));
-    const rules = { rule_files: [join(root, "deploy/alerts.yaml")], evaluation_interval: "5m" };
+    const rules = { rule_files: [join(ROOT, "deploy/alerts.yaml")], evaluation_interval: "5m" };
     const path = join(await temporaryFolder(), "tests.json");
     writeFileSync(
       path,

@@ -1,7 +1,7 @@
 /** Tests of the metrics, and of the documented programs that pass them on. Members and clients run in this process. */
 
 import { mkdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 import { metrics as telemetry } from "@opentelemetry/api";
 import {
   AggregationTemporality,
@@ -20,9 +20,9 @@ import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
 import { Cluster } from "../../support/cluster.ts";
+import { ROOT } from "../../support/paths.ts";
 
-const root = fileURLToPath(new URL("../../..", import.meta.url));
-const readme = readFileSync(`${root}/docs/reference/metrics.md`, "utf8");
+const readme = readFileSync(`${ROOT}/docs/reference/metrics.md`, "utf8");
 
 /** Returns the value of a metric, added up over all labels that contain `label`. */
 function valueOf(text: string, name: string, label = ""): number {
@@ -126,7 +126,7 @@ async function documentedProgram(text: string): Promise<Record<string, () => Pro
   const programs = [...readme.matchAll(/```js\n([^]*?)```/g)].map(([, program = ""]) => program);
   const program = programs.find((each) => each.includes(text)) ?? "";
   // In the folder of the package, so that it can import the package by name.
-  const folder = `${root}/dist/readme-metrics`;
+  const folder = `${ROOT}/dist/readme-metrics`;
   mkdirSync(folder, { recursive: true });
   const path = `${folder}/${text}.mjs`;
   writeFileSync(path, program);

@@ -8,16 +8,16 @@ import { randomBytes } from "node:crypto";
 import { once } from "node:events";
 import { copyFile, symlink, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { expect, onTestFinished, test } from "vitest";
 import { freeBasePort } from "../../../bench/ports.ts";
 import type { Embedded } from "../../../src/index.ts";
 import { start } from "../../store/embed/members.ts";
 import { freePorts, quorate, temporaryFolder } from "../../tools/cli/support.ts";
+import { ROOT } from "../../support/paths.ts";
 
 const PACKAGES = ["@aws-sdk/client-s3@3.1203.0", "@aws-sdk/lib-storage@3.1203.0"];
-const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
 const BUCKET = "backups";
 
 interface Recipe {

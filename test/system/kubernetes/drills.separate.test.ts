@@ -19,9 +19,9 @@ import { cpSync, mkdtempSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, describe, expect, test, vi, type TestContext } from "vitest";
-import { ROOT } from "../../support/example.ts";
 import { guide, Installation, NODE, SERVICE, shell } from "./installation.ts";
 import type { Client, Member, Report, Shape } from "./installation.ts";
+import { ROOT } from "../../support/paths.ts";
 
 const TIMEOUT_MS = 20 * 60_000;
 const MAX_PAUSE_MS = 1000;

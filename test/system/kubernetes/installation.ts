@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { createInterface } from "node:readline";
 import { setTimeout as delay } from "node:timers/promises";
 import { promisify } from "node:util";
-import { ROOT } from "../../support/example.ts";
+import { ROOT } from "../../support/paths.ts";
 
 /** One of the two ways to run members. */
 export interface Shape {

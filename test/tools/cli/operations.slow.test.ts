@@ -8,15 +8,8 @@ import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { freeBasePort } from "../../../bench/ports.ts";
 import { clusterArguments, Program, startMember, temporaryFolder, TIMING } from "./support.ts";
 import type { Ended, Member } from "./support.ts";
-import {
-  MINUTE,
-  root,
-  textOf,
-  kubernetes,
-  commandsIn,
-  outputOf,
-  Pods,
-} from "./operations.support.ts";
+import { MINUTE, textOf, kubernetes, commandsIn, outputOf, Pods } from "./operations.support.ts";
+import { ROOT } from "../../support/paths.ts";
 
 const deploy = textOf("docs/guides/deploy.md");
 
@@ -162,7 +155,7 @@ describe("the documented commands for Kubernetes", () => {
     ];
     await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "credentials") });
     const edit = /^(sed .*) \| kubectl apply/.exec(shared.at(-1) ?? "")?.[1] ?? "";
-    const { stdout: manifest } = await shell("sh", ["-c", edit], { cwd: root });
+    const { stdout: manifest } = await shell("sh", ["-c", edit], { cwd: ROOT });
 
     const pods = new Pods(folder, await freeBasePort(10), manifest);
     await pods.kubectl("kubectl apply --filename deploy/kubernetes.yaml");

@@ -2,15 +2,14 @@
 
 import { mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
-import { fileURLToPath } from "node:url";
 import { expect, onTestFinished, vi } from "vitest";
 import { quorate, startMember, TIMING } from "./support.ts";
 import type { Member } from "./support.ts";
+import { ROOT } from "../../support/paths.ts";
 
 export const MINUTE = 60_000;
 
-export const root = fileURLToPath(new URL("../../..", import.meta.url));
-export const textOf = (path: string): string => readFileSync(join(root, path), "utf8");
+export const textOf = (path: string): string => readFileSync(join(ROOT, path), "utf8");
 export const kubernetes = textOf("docs/guides/kubernetes.md");
 
 /** Returns the commands in the first block of shell code that contains `text`, one per line and without comments. */

@@ -21,6 +21,7 @@ import { jobRecordsOf } from "./job-records.ts";
 import type { Model } from "./model.ts";
 import { listingOf } from "./naive-indexes.ts";
 import type { StoreModel } from "./store-model.ts";
+import { inTurn } from "../../util/in-turn.ts";
 
 /** Tables whose content follows from that of the others, or is not in the model. */
 const DERIVED = [
@@ -102,7 +103,7 @@ export async function differenceFrom(
   const parts = tables.table("journals", partCodec);
   const indexes = tables.table("indexes", plainCodec<readonly [number, readonly Index[]]>());
   const entries = tables.table("index-entries", versionedValueCodec);
-  await tables.restore(streamOf(chunks));
+  await tables.restore(inTurn(chunks));
   await copyJobs(pages, found.finished);
   await copyEntries(parts, found.journals);
   for await (const [key, used] of usedIds.range())
@@ -258,8 +259,4 @@ function sessionDifference(model: Model, table: SessionTable<StoreResult>): stri
     if (!isSame) return `differs from the log in session ${id}`;
   }
   return undefined;
-}
-
-async function* streamOf(chunks: readonly Uint8Array[]): AsyncGenerator<Uint8Array> {
-  yield* chunks;
 }

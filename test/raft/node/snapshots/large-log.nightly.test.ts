@@ -4,13 +4,11 @@
  */
 
 import { execFile } from "node:child_process";
-import { mkdtemp, rm } from "node:fs/promises";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { execPath } from "node:process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
+import { temporaryFolder } from "../../../tools/cli/support.ts";
 
 const HEAP_MIB = 32;
 const SCRIPT = fileURLToPath(new URL("large-log-process.mjs", import.meta.url));
@@ -23,20 +21,16 @@ const CASES = [
 
 for (const { how, logMiB } of CASES) {
   test(`a new member catches up with 64 MiB by ${how} within a heap of ${HEAP_MIB} MiB`, async () => {
-    const folder = await mkdtemp(join(tmpdir(), "quorate-large-log-"));
-    try {
-      const { stdout } = await promisify(execFile)(execPath, [
-        `--max-old-space-size=${HEAP_MIB}`,
-        SCRIPT,
-        how,
-        folder,
-        String(logMiB),
-      ]);
-      const { peakRssMiB } = JSON.parse(stdout) as { peakRssMiB: number };
-      // The three members need about 115 MiB, however long the log is. If two of them kept all of it, they would need 128 MiB more.
-      expect(peakRssMiB).toBeLessThan(180);
-    } finally {
-      await rm(folder, { recursive: true, force: true });
-    }
+    const folder = await temporaryFolder();
+    const { stdout } = await promisify(execFile)(execPath, [
+      `--max-old-space-size=${HEAP_MIB}`,
+      SCRIPT,
+      how,
+      folder,
+      String(logMiB),
+    ]);
+    const { peakRssMiB } = JSON.parse(stdout) as { peakRssMiB: number };
+    // The three members need about 115 MiB, however long the log is. If two of them kept all of it, they would need 128 MiB more.
+    expect(peakRssMiB).toBeLessThan(180);
   }, 240_000);
 }

@@ -14,7 +14,8 @@ import {
   temporaryFolder,
   TIMING,
 } from "../../../tools/cli/support.ts";
-import { ROOT, Running } from "../../../support/example.ts";
+import { Running } from "../../../support/example.ts";
+import { ROOT } from "../../../support/paths.ts";
 
 const TOKEN = "a-token-for-the-tests-of-python-and-nginx";
 

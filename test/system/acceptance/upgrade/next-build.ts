@@ -10,7 +10,7 @@ import { pathToFileURL } from "node:url";
 import type { Client } from "../../../../src/index.ts";
 import type * as Clients from "../../../../src/store/client/client.ts";
 import { FORMAT_VERSION, type StoreCommand } from "../../../../src/store/protocol/commands.ts";
-import { ROOT } from "../../../support/example.ts";
+import { ROOT } from "../../../support/paths.ts";
 
 const NEXT = FORMAT_VERSION + 1;
 

@@ -4,7 +4,7 @@ import { execFile } from "node:child_process";
 import { rm } from "node:fs/promises";
 import { join } from "node:path";
 import { promisify } from "node:util";
-import { ROOT } from "../../../support/example.ts";
+import { ROOT } from "../../../support/paths.ts";
 
 /** The commit of 0.4.0. */
 const RELEASE = "c9bcb2faa";

@@ -16,12 +16,12 @@ import * as remote from "../../../../src/raft/client/index.ts";
 import { temporaryFolder } from "../../../tools/cli/support.ts";
 import { faulty } from "../../../formats/definitions.ts";
 import { copyOf, QUIET } from "../../../formats/replicate-recording.ts";
-import { ROOT } from "../../../support/example.ts";
 import { Deployment, IDS, type Builds, type Version } from "./deployment.ts";
 import { depositor } from "./depositor.ts";
 import { newCalls, writeNextBuild } from "./next-build.ts";
 import { writeReleasedBuild } from "./released-build.ts";
 import { Repeated } from "./repeated.ts";
+import { ROOT } from "../../../support/paths.ts";
 
 const TIMEOUT_MS = 10 * 60_000;
 const LONG_TIMEOUT = { timeout: 60_000, interval: 50 };
