@@ -281,6 +281,22 @@ test("data that is not one line of JSON is exported as a reader gets it, and for
   expect(data).toEqual([JSON.stringify(forged), '{"z":1,"a":2}', JSON.stringify(forged)]);
 });
 
+test("a value with a line break or a long number is exported as a reader gets it", async () => {
+  const store = await startStore();
+  const { calls } = partsOf(store.db).leases;
+  const texts = ['{\n"z":1,\r"a":2}', "[12345678901234567890]", String.raw`{"\u0024bytes":"AA=="}`];
+  for (const [at, json] of texts.entries())
+    await calls.call({ type: "put", key: `k${at}`, value: { json } });
+
+  const lines = await linesOf(store);
+
+  expect(lines.map((line) => line.slice(line.indexOf('"value":')))).toEqual([
+    '"value":{"a":2,"z":1}}',
+    '"value":[12345678901234567000]}',
+    '"value":{"$$bytes":"AA=="}}',
+  ]);
+});
+
 test("values pass through kv put and kv get unchanged", async () => {
   const { db, at } = await startStore();
   const values = ["\uFEFFtwo\r\nlines é\n", "", "-", Uint8Array.of(0x89, 0, 0xff, 10)];
@@ -421,6 +437,17 @@ test("an import keeps what exists unless it overwrites, and skips expired keys",
   expect((await db.get("old")).value).toBeUndefined();
 });
 
+test("an import keeps a key that exists among many new ones, and writes all others", async () => {
+  const store = await startStore();
+  await store.db.put("k700", "newer");
+
+  const counts = await importFile(store.db, fileWith(store, keys(1700)));
+
+  expect(counts).toMatchObject({ keys: 1699, kept: 1 });
+  expect((await store.db.get("k700")).value).toBe("newer");
+  expect(await linesOf(store)).toHaveLength(1700);
+});
+
 test("an import keeps a job whose id exists in the cluster or earlier in the file, even if it overwrites", async () => {
   const store = await startStore();
   const queue = store.db.queue("mails");
@@ -493,6 +520,8 @@ test("an import names a bad line, and changes nothing", async () => {
     { type: "key", value: 1 },
     { type: "key", key: "", value: 1 },
     { type: "key", key: "a", value: "x".repeat(2 ** 20 + 1) },
+    `{"type":"key","key":"a","value":[${"1e20,".repeat(50_000)}1]}`,
+    `{"type":"key","key":"a","value":${"[".repeat(101)}${"]".repeat(101)}}`,
     { type: "key", key: "a", value: 1, expiresAt: 5 },
     { type: "key", key: "a", value: 1, ttlMs: 5 },
     { ...job, queue: 1 },
