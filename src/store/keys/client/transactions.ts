@@ -94,6 +94,8 @@ const expiryRules: Rules<keyof Expiry> = { ttlMs: anything, lease: anything, kee
 /** Collects the writes of a function. They are sent together when the function has ended. */
 export class CollectedWrites implements TransactionWrites {
   readonly operations: TransactionOperation[] = [];
+  /** The operations that change each key, in their order. */
+  readonly #changes = new Map<string, KeyWrite[]>();
   readonly #ids: JobIds;
   /** Number of reads and writes. */
   #items = 0;
@@ -158,6 +160,11 @@ export class CollectedWrites implements TransactionWrites {
     };
   }
 
+  /** Returns the writes of a key so far. */
+  changesOf(key: string): readonly KeyWrite[] {
+    return [...(this.#changes.get(key) ?? [])];
+  }
+
   /** Counts a read or a write. Throws `RAFT_INVALID_COMMAND` if there are more than 1,024. */
   count(): void {
     checkSize(this.#items + 1);
@@ -181,6 +188,7 @@ export class CollectedWrites implements TransactionWrites {
     const operation = decodeCommand(encodeCommand(given), FORMAT_VERSION) as TransactionOperation;
     this.count();
     this.operations.push(operation);
+    if (isChange(operation)) this.#changes.getOrInsert(operation.key, []).push(operation);
     if (operation.type === "put") this.#fetched?.onSet(operation.key);
     else if (operation.type === "delete") this.#fetched?.onDeleted(operation.key);
   }
@@ -431,7 +439,7 @@ class Attempt {
     migration?: string,
   ): Promise<Value | undefined> {
     this.#writes.checkNotEnded();
-    const writes = this.#writes.operations.filter(isChange).filter((write) => write.key === key);
+    const writes = this.#writes.changesOf(key);
     const replacedAt = writes.findLastIndex(({ type }) => type === "put" || type === "delete");
     let value = replacedAt === -1 ? await this.#read(key) : undefined;
     for (const write of writes.slice(Math.max(0, replacedAt)))
