@@ -8,6 +8,7 @@ import {
   dateFor,
   dateIn,
   exactJson,
+  isPlainObject,
   textOf,
 } from "../../store/protocol/plain-data.ts";
 import { orInvalid, type PlainValue } from "../../store/protocol/values.ts";
@@ -149,6 +150,9 @@ export function variants<Table extends Readonly<Record<string, Shapes>>>(
 
 const AS_GIVEN = { isSorted: false, maxLength: Infinity };
 
+/** Maximum depth that `isOnlyJson` searches. `textOf` checks the limit of a deeper value. */
+const SHALLOW = 32;
+
 /** The shape of any value that the store can hold. */
 export const data: Shape<PlainValue> = {
   schema: {
@@ -157,8 +161,24 @@ export const data: Shape<PlainValue> = {
   },
   read: (name, json) => dataFrom(name, json, 0) as PlainValue,
   write: (value): unknown =>
-    isObject(value) ? JSON.parse(textOf("the value", value, AS_GIVEN) ?? "") : value,
+    isObject(value) && !isOnlyJson(value)
+      ? JSON.parse(textOf("the value", value, AS_GIVEN) ?? "")
+      : value,
 };
+
+/** Returns whether a value needs no conversion: it has no bytes, no date, and no field that could need escaping. */
+function isOnlyJson(value: unknown, depth = 0): boolean {
+  if (!isObject(value))
+    return typeof value === "number"
+      ? Number.isFinite(value)
+      : value === null || typeof value === "string" || typeof value === "boolean";
+  if (!isPlainObject(value) || depth === SHALLOW) return false;
+  if (Array.isArray(value))
+    return !value.includes(undefined) && value.every((item) => isOnlyJson(item, depth + 1));
+  for (const name in value)
+    if (name[0] === "$" || !isOnlyJson(value[name], depth + 1)) return false;
+  return true;
+}
 
 export const date: Shape<Date> = {
   schema: { type: "string", format: "date-time" },
