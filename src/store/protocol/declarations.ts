@@ -33,7 +33,10 @@ export interface Declaration<All extends Rules = Rules, Result = unknown> {
   /** Returns an error text if fields conflict with each other. It is only called if each field is valid on its own. */
   readonly problem?: (command: Fields<All>) => string | undefined;
   readonly role: Role;
-  /** The keys that the command can change, apart from those that expire: none, the one in its field `key`, or those of these operations. */
+  /**
+   * The keys that the command can change, apart from those that expire: none, the one in its field `key`, or those of these operations. If
+   * the keys are in other fields, return an operation for each write, such as `{ type: "put", key: command.target }`.
+   */
   readonly writes: "nothing" | "key" | ((command: Fields<All>) => readonly { type: string }[]);
   /** Returns the further keys on which its result depends. */
   readonly reads?: (command: Fields<All>) => readonly { readonly key: string }[];

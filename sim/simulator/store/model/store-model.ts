@@ -6,12 +6,7 @@
 import type { LogIndex } from "../../../../src/core/types.ts";
 import { STORE_BOUNDS, type StoreBounds } from "../../../../src/store/protocol/bounds.ts";
 import type { StoreCommand, StoreResult, Sender } from "../../../../src/store/protocol/commands.ts";
-import type {
-  EndResult,
-  JobCommand,
-  JobEnd,
-  WorkerId,
-} from "../../../../src/store/jobs/protocol/jobs.ts";
+import type { EndResult, JobEnd, WorkerId } from "../../../../src/store/jobs/protocol/jobs.ts";
 import { OWN_ID } from "../../../../src/store/jobs/protocol/job-operations.ts";
 import { isViolation, violationText } from "../../../../src/store/modules/protocol/indexes.ts";
 import type { Violation } from "../../../../src/store/modules/protocol/indexes.ts";
@@ -349,14 +344,7 @@ export class StoreModel {
     }
   }
 
-  #executeForIndexes(
-    command:
-      | StoreCommand<
-          "declare-indexes" | "build-index" | "drop-index" | "migrate-rows" | "take-over"
-        >
-      | JobCommand,
-    moment: Moment,
-  ): StoreResult {
+  #executeForIndexes(command: StoreCommand, moment: Moment): StoreResult {
     if (command.type === "take-over") {
       if (command.term !== this.leaderTerm) this.jobs.wakeParked(moment, false);
       this.leaderTerm = command.term;
@@ -397,7 +385,7 @@ export class StoreModel {
     return { status: "batched", others } as StoreResult;
   }
 
-  #executeForJobs(command: JobCommand, moment: Moment): StoreResult {
+  #executeForJobs(command: StoreCommand, moment: Moment): StoreResult {
     const { jobs, locks } = this;
     switch (command.type) {
       case "configure-queue":
@@ -455,6 +443,8 @@ export class StoreModel {
         return { status: jobs.removeQueue(command.queue), previous: undefined };
       case "subscribe":
         return jobs.subscribe(command, this.bounds.subscriptions) ? OK : FULL;
+      default:
+        throw notModelled(command, "#execute");
     }
   }
 
@@ -498,7 +488,7 @@ export class StoreModel {
   }
 
   #deleteDeadLetters(
-    { queue, withProgress, after, until }: Extract<JobCommand, { type: "delete-dead-letters" }>,
+    { queue, withProgress, after, until }: StoreCommand<"delete-dead-letters">,
     moment: Moment,
   ): StoreResult {
     const { jobs } = this;
@@ -875,7 +865,16 @@ function outcomeOf(
         ? { status: "ok", value }
         : { status: "too-large", value: undefined };
     }
+    default:
+      throw notModelled(operation, "outcomeOf");
   }
+}
+
+/** The error for a new command. The build passes without a model of the command, and `store-model.test.ts` fails with this text. */
+function notModelled({ type }: { readonly type: string }, place: string): Error {
+  return new Error(
+    `the simulator has no model of the command "${type}": add a case to ${place} in sim/simulator/store/model/store-model.ts`,
+  );
 }
 
 /** Returns `undefined` if the values have different types or are numbers. */

@@ -43,6 +43,7 @@ const branches = {
   else: operationList,
 };
 
+/** The commands on several keys. Unlike `keyOperations`, they cannot be a part of a transaction. */
 export const transactionCommands = {
   /** Executes `then` if all conditions hold, and otherwise `else`. */
   transaction: command({
@@ -58,7 +59,7 @@ export const transactionCommands = {
 };
 
 /** A transaction in the log. */
-export type TransactionCommand = CommandIn<typeof transactionCommands>;
+export type TransactionCommand = CommandIn<typeof transactionCommands, "transaction">;
 
 /** Returns how to treat a list of operations while a disk is full: the strictest advice of any operation applies. */
 export function adviceForAll(all: readonly TransactionOperation[]): FullDiskAdvice {
