@@ -18,7 +18,6 @@ import {
   MAX_DELAY_MS,
   type EnqueueOperation,
   type JobLimits,
-  type JobOperation,
   type JobPriority,
   type SendOperation,
 } from "../../../../src/store/jobs/protocol/job-operations.ts";
@@ -288,7 +287,7 @@ export class NaiveJobs {
     return "ok";
   }
 
-  operate(operation: Exclude<JobOperation, SendOperation>, moment: Moment): OperationResult {
+  operate(operation: StoreCommand<"enqueue" | "publish">, moment: Moment): OperationResult {
     if (operation.type === "enqueue") return this.enqueue(operation, moment);
     const queues = this.subscriptions.filter(({ topic }) => topic === operation.topic);
     const jobs = queues.map(({ queue }) => ({ ...operation, type: "enqueue", queue }) as const);

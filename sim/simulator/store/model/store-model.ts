@@ -671,9 +671,10 @@ export class StoreModel {
         ),
         previous: undefined,
       };
-    if (operation.type !== "enqueue" && operation.type !== "publish")
-      return this.#operateOnKey(operation, moment);
-    return this.jobs.operate(operation, moment);
+    if (operation.type === "enqueue" || operation.type === "publish")
+      return this.jobs.operate(operation, moment);
+    if (isOnKey(operation)) return this.#operateOnKey(operation, moment);
+    throw notModelled(operation, "#operate");
   }
 
   #operateOnKey(operation: KeyOperation, { index, time }: Moment): KeyOperationResult | Violation {
@@ -709,7 +710,8 @@ export class StoreModel {
     if (lease !== undefined) this.ends.set(key, { lease, group: this.indexes.groupOf(key) });
     if (operation.type === "increment")
       return { status, previous: before, ...this.#restOf(key, time) };
-    return operation.previous === true ? { status, previous: before } : OK;
+    const wantsPrevious = "previous" in operation && operation.previous === true;
+    return wantsPrevious ? { status, previous: before } : OK;
   }
 
   #violationBy(writes: Writes): Violation | undefined {
@@ -827,6 +829,10 @@ function problemWith(
 
 function leaseIn(end: End | undefined): LogIndex | undefined {
   return end && "lease" in end ? end.lease : undefined;
+}
+
+function isOnKey(operation: TransactionOperation): operation is KeyOperation {
+  return "key" in operation;
 }
 
 function isWrite(operation: TransactionOperation): operation is KeyOperation {
