@@ -120,7 +120,7 @@ export class ClientConnection<Owner> implements ConnectionHandler {
    * the beginning.
    */
   async open(link: ClientLink, route: Route, signal?: AbortSignal): Promise<void> {
-    const attempt = new Scope(lateTimers(this.#clock), signal).endAfter(route.firstStepMs);
+    using attempt = new Scope(lateTimers(this.#clock), signal).endAfter(route.firstStepMs);
     this.#onStep = () => void attempt.endAfter(route.stepMs);
     const introduced = new Promise<void>((resolve) => (this.#onIntroduced = resolve));
     const stopWatching = onAbort(attempt.signal, this.#onIntroduced);
@@ -143,7 +143,6 @@ export class ClientConnection<Owner> implements ConnectionHandler {
     } finally {
       this.#onStep = undefined;
       stopWatching();
-      attempt.dispose();
     }
   }
 

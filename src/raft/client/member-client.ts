@@ -79,20 +79,15 @@ export class MemberClient implements AsyncDisposable {
    * `RAFT_TIMEOUT`.
    */
   async diagnostics(id?: string): Promise<unknown> {
-    const connection = await this.#connectToOne(id);
-    try {
-      const { value } = await connection.request({ type: "diagnose" });
-      return JSON.parse(String(value));
-    } finally {
-      connection.close();
-    }
+    using connection = await this.#connectToOne(id);
+    const { value } = await connection.request({ type: "diagnose" });
+    return JSON.parse(String(value));
   }
 
   /** Returns the answer of the member `id` to a local read. @internal */
   async readLocal(id: string, query: unknown): Promise<unknown> {
-    const connection = await this.#connectTo(id, this.#calls.closing);
-    const request = connection.read("local-read", query);
-    return (await request.finally(() => connection.close())).value;
+    using connection = await this.#connectTo(id, this.#calls.closing);
+    return (await connection.read("local-read", query)).value;
   }
 
   /**
@@ -119,14 +114,10 @@ export class MemberClient implements AsyncDisposable {
     { from }: { readonly from?: readonly string[] | undefined } = {},
   ): Promise<Repaired> {
     if (from !== undefined) throwIfInvalid(listOf("names", identifier)("from", from));
-    const connection = await this.#connectToOne(id);
-    try {
-      const query = encodeMemberRequest({ type: "repair", from });
-      const { value } = await connection.request({ type: "members", query });
-      return unpackChecked(repairedRule, "result of a repair", value);
-    } finally {
-      connection.close();
-    }
+    using connection = await this.#connectToOne(id);
+    const query = encodeMemberRequest({ type: "repair", from });
+    const { value } = await connection.request({ type: "members", query });
+    return unpackChecked(repairedRule, "result of a repair", value);
   }
 
   /**
@@ -137,7 +128,7 @@ export class MemberClient implements AsyncDisposable {
   async bootstrap({ backup }: { readonly backup?: FirstState | undefined } = {}): Promise<
     readonly MemberStatus[]
   > {
-    const connection = await MemberConnection.open(
+    using connection = await MemberConnection.open(
       this.#address,
       this.#calls.settings,
       undefined,
@@ -161,8 +152,6 @@ export class MemberClient implements AsyncDisposable {
       if (!isLost || cause.outcome !== undefined) throw cause;
       const text = `the bootstrap may go on, so repeat the request to find out: ${cause.message}`;
       throw new RaftError(cause.code, text, { outcome: "unknown", cause });
-    } finally {
-      connection.close();
     }
   }
 
@@ -192,26 +181,22 @@ export class MemberClient implements AsyncDisposable {
   /** Repeats a request until the member `id` has executed it. Rejects with `RAFT_TIMEOUT`. */
   async #insist(id: string, body: RequestBody): Promise<void> {
     const { clock, timeoutMs } = this.#calls.settings;
-    const call = new Scope(clock, this.#calls.closing).endAfter(timeoutMs);
+    using call = new Scope(clock, this.#calls.closing).endAfter(timeoutMs);
     let cause: unknown;
-    try {
-      while (!call.hasEnded) {
-        let connection: MemberConnection | undefined;
-        const stopWatching = onAbort(call.signal, () => connection?.close());
-        try {
-          connection = await this.#connectTo(id, call.signal);
-          await connection.request(body);
-          return;
-        } catch (error) {
-          cause = error;
-        } finally {
-          stopWatching();
-          connection?.close();
-        }
-        await pause(clock, RETRY_MS, call.signal);
+    while (!call.hasEnded) {
+      let connection: MemberConnection | undefined;
+      const stopWatching = onAbort(call.signal, () => connection?.close());
+      try {
+        connection = await this.#connectTo(id, call.signal);
+        await connection.request(body);
+        return;
+      } catch (error) {
+        cause = error;
+      } finally {
+        stopWatching();
+        connection?.close();
       }
-    } finally {
-      call.dispose();
+      await pause(clock, RETRY_MS, call.signal);
     }
     throw new RaftError("RAFT_TIMEOUT", `no answer from ${id} within ${timeoutMs} ms`, { cause });
   }

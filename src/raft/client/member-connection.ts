@@ -104,6 +104,10 @@ export class MemberConnection {
     this.#connection.close(rejection("RAFT_STOPPED", "the connection was closed"));
   }
 
+  [Symbol.dispose](): void {
+    this.close();
+  }
+
   async *#chunks(): AsyncGenerator<Uint8Array> {
     try {
       for (let part = 1; ; part += 1) {
@@ -131,9 +135,8 @@ export async function reachesLeader(
   for (;;) {
     await pause(clock, DIRECT_EVERY_MS, signal);
     if (signal.aborted) return false;
-    let connection: MemberConnection | undefined;
     try {
-      connection = await MemberConnection.open(
+      using connection = await MemberConnection.open(
         address,
         { link, clock, timeoutMs: attemptTimeoutMs },
         signal,
@@ -142,8 +145,6 @@ export async function reachesLeader(
       return status.role === "leader" && status.clusterUid === clusterUid && !signal.aborted;
     } catch {
       // The relay is still needed.
-    } finally {
-      connection?.close();
     }
   }
 }

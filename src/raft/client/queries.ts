@@ -49,7 +49,8 @@ async function* answersTo(
   scope: Scope,
   given: AbortSignal | undefined,
 ): AsyncGenerator<Answered<unknown>, void> {
-  const { signal } = scope.endWith(given).endWith(calls.closing);
+  using watching = scope.endWith(given).endWith(calls.closing);
+  const { signal } = watching;
   try {
     for (let seen: string | undefined; ;) {
       const forms = new TwoForms(plain, exactQuery(text, seen));
@@ -68,8 +69,6 @@ async function* answersTo(
     }
   } catch (error) {
     if (!scope.hasEnded) throw error;
-  } finally {
-    scope.dispose();
   }
 }
 

@@ -121,9 +121,8 @@ export class Scope {
 /** Resolves after `delayMs`, or when `signal` aborts. */
 export async function pause(clock: Timers, delayMs: number, signal?: AbortSignal): Promise<void> {
   // Without a reason, Node would create an error with a stack trace for each pause.
-  const scope = new Scope(clock, signal).endAfter(delayMs, () => "elapsed");
+  using scope = new Scope(clock, signal).endAfter(delayMs, () => "elapsed");
   await scope.ended();
-  scope.dispose();
 }
 
 export function hasEnded(signal: AbortSignal | Scope): boolean {

@@ -148,7 +148,7 @@ function hostPrefix(): string {
 /** Reads the name of the member in a folder, and whether its log is blank. Errors are ignored here, because the start reports them. */
 async function storedIn(data: string, { locks = true } = {}) {
   if (!hasData(data)) return undefined;
-  const folder = readOnlyFolder(data);
+  using folder = readOnlyFolder(data);
   try {
     if (locks) await folder.open();
     const log = new LogInspection(folder);
@@ -158,7 +158,5 @@ async function storedIn(data: string, { locks = true } = {}) {
     return log.header.name === "" ? undefined : { ...log.header, isBlank };
   } catch {
     return undefined;
-  } finally {
-    await folder.close();
   }
 }

@@ -106,7 +106,7 @@ function isOwnName(name: string, { files = [] }: Owner): boolean {
 
 /** Returns whether the cluster was never used: its log is intact and complete, and no entry added a member or data. */
 async function isUnused(path: string, owner: Owner): Promise<boolean> {
-  const folder = readOnlyFolder(path);
+  using folder = readOnlyFolder(path);
   try {
     await folder.open();
     const log = new LogInspection(folder);
@@ -120,8 +120,6 @@ async function isUnused(path: string, owner: Owner): Promise<boolean> {
     return log.header.stateMachine === owner.name;
   } catch {
     return false;
-  } finally {
-    await folder.close();
   }
 }
 

@@ -41,7 +41,6 @@ export async function startReplica(options: Options) {
   const settings = settingsOf(options);
   let id = settings.member.id ?? "";
   const logger = serviceLogger(options.logger, () => id);
-  let node: RaftNode | undefined;
   const defined = options.stateMachine ? undefined : stateMachineOf(options as AnyDefinition);
   const { stateMachine, whileLeading } = (
     defined ? { stateMachine: defined } : options
@@ -53,46 +52,38 @@ export async function startReplica(options: Options) {
   const watch = new StorageWatch(storage, logger);
   const data = options.storage === undefined ? settings.data : undefined;
   const folder = new SharedFolder(settings);
-  const unlock = data === undefined ? undefined : await lock(folder);
+  await using starting = new AsyncDisposableStack();
+  if (data !== undefined) starting.defer(await lock(folder));
   let endInfo: (() => Promise<void>) | undefined;
-  const stop = async (): Promise<void> => {
-    await node?.stop();
-    // Remove the info file only if this start has written it. After a refused start, the file of a killed process stays.
-    await endInfo?.().then(() => folder.removeMemberInfo().catch(() => undefined));
-    unlock?.();
-  };
-  try {
-    if (defined && data !== undefined && !guardVersion(data, defined))
-      await checkEarlierLog(data, options as AnyDefinition);
-    const isIdle = ([first]: Uint8Array): boolean =>
-      defined !== undefined && first === MARK.start.charCodeAt(0);
-    const prepared = await (data === undefined
-      ? withOwnAddress(settings, data)
-      : prepareFolder(settings, { name, isIdle }, logger));
-    const own = await withIdentity(prepared, settings.data, (named) => (id = named));
-    const ifEmpty = data === undefined ? await refusalToLeave(settings, name) : undefined;
-    const parts = { ...served, whileLeading, storage: watch.storage, transport, logger, ifEmpty };
-    node = await RaftNode.start({ ...own, ...parts });
-    logStart(node, logger, options.listen ?? own.address, data ?? "its own storage");
-    if (data !== undefined) endInfo = keepMemberInfo(node, settings, logger);
-    const client = new Calls({
-      endpoints: [own.address as string],
-      stateMachine: name,
-      link: linkOf(node, transport, served),
-      leaderAfter: node.leaderAfter.bind(node),
-      attemptTimeoutMs: settings.attemptTimeoutMs,
-      timeoutMs,
-      consistency,
-      maxPending: options.maxPending,
-    });
-    const member = new MemberCalls(node, client);
-    const { propose, read, ready } = member;
-    const calls = defined ? new DefinitionCalls(member, defined.machine) : { propose, read, ready };
-    return Object.assign(replicaOf(node, client, watch, stop), calls);
-  } catch (error) {
-    await stop();
-    throw error;
-  }
+  // Remove the info file only if this start has written it. After a refused start, the file of a killed process stays.
+  starting.defer(() => endInfo?.().then(() => folder.removeMemberInfo().catch(() => undefined)));
+  if (defined && data !== undefined && !guardVersion(data, defined))
+    await checkEarlierLog(data, options as AnyDefinition);
+  const isIdle = ([first]: Uint8Array): boolean =>
+    defined !== undefined && first === MARK.start.charCodeAt(0);
+  const prepared = await (data === undefined
+    ? withOwnAddress(settings, data)
+    : prepareFolder(settings, { name, isIdle }, logger));
+  const own = await withIdentity(prepared, settings.data, (named) => (id = named));
+  const ifEmpty = data === undefined ? await refusalToLeave(settings, name) : undefined;
+  const parts = { ...served, whileLeading, storage: watch.storage, transport, logger, ifEmpty };
+  const node = starting.use(await RaftNode.start({ ...own, ...parts }));
+  logStart(node, logger, options.listen ?? own.address, data ?? "its own storage");
+  if (data !== undefined) endInfo = keepMemberInfo(node, settings, logger);
+  const client = new Calls({
+    endpoints: [own.address as string],
+    stateMachine: name,
+    link: linkOf(node, transport, served),
+    leaderAfter: node.leaderAfter.bind(node),
+    attemptTimeoutMs: settings.attemptTimeoutMs,
+    timeoutMs,
+    consistency,
+    maxPending: options.maxPending,
+  });
+  const member = new MemberCalls(node, client);
+  const { propose, read, ready } = member;
+  const calls = defined ? new DefinitionCalls(member, defined.machine) : { propose, read, ready };
+  return Object.assign(replicaOf(node, client, watch, starting.move()), calls);
 }
 
 function settingsOf(options: Options): ServiceSettings {
@@ -143,7 +134,12 @@ function linkOf(node: RaftNode, transport: Transport, served: StateMachineWithCl
   };
 }
 
-function replicaOf(node: RaftNode, client: Calls, watch: StorageWatch, stop: () => Promise<void>) {
+function replicaOf(
+  node: RaftNode,
+  client: Calls,
+  watch: StorageWatch,
+  started: AsyncDisposableStack,
+) {
   let stopped: Promise<void> | undefined;
   let isClosing = false;
   const isUnheard = (): boolean => !isClosing && node.listenerCount("error") === 1;
@@ -166,7 +162,7 @@ function replicaOf(node: RaftNode, client: Calls, watch: StorageWatch, stop: () 
       await client.close();
       await Promise.race([stopped ?? node.leave(), limit.ended()]);
       await node.stop({ signal: limit.signal });
-      await (stopped ??= stop());
+      await (stopped ??= started.disposeAsync());
       return true;
     })().finally(() => limit.dispose());
     await Promise.race([closed, limit.ended()]);

@@ -91,15 +91,11 @@ async function inspect<Result>(
   path: string,
   work: (found: LogInspection) => Promise<Result>,
 ): Promise<Result> {
-  const folder = readOnlyFolder(path);
+  using folder = readOnlyFolder(path);
   await folder.open();
-  try {
-    const found = new LogInspection(folder);
-    await found.read();
-    return await work(found);
-  } finally {
-    await folder.close();
-  }
+  const found = new LogInspection(folder);
+  await found.read();
+  return await work(found);
 }
 
 function summaryOf({ header, state, damage }: LogInspection): Omit<LogContent, "entries"> {

@@ -84,14 +84,10 @@ export class Lock {
     options?: CallOptions,
   ): Promise<Result> {
     throwIfInvalid(anyFunction("the first argument", call));
-    const lock = await this.#acquire(options);
-    try {
-      const result = await call(lock);
-      lock.throwIfLost();
-      return result;
-    } finally {
-      await lock.release();
-    }
+    await using lock = await this.#acquire(options);
+    const result = await call(lock);
+    lock.throwIfLost();
+    return result;
   }
 
   async #acquire(options: CallOptions = {}): Promise<LockHandle> {
@@ -167,8 +163,8 @@ export class LockHandle implements HeldLock {
     return this.#released;
   }
 
-  async [Symbol.asyncDispose](): Promise<void> {
-    await this.release();
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.release();
   }
 }
 

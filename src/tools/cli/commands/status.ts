@@ -127,14 +127,13 @@ async function untilReady(
 
 /** Like `untilReady`, for the member with this name behind any endpoint. */
 async function untilMemberReady(id: string, settings: ClientSettings): Promise<string | undefined> {
-  const members = settings.endpoints.map((endpoint) => memberAt(endpoint, settings));
+  await using clients = new AsyncDisposableStack();
+  const members = settings.endpoints.map((endpoint) => clients.use(memberAt(endpoint, settings)));
   try {
     await Promise.any(members.map((member) => member.ready(id)));
     return undefined;
   } catch {
     return `${id} is not ready: RAFT_TIMEOUT: it has not caught up within ${settings.timeoutMs} ms`;
-  } finally {
-    await Promise.all(members.map((member) => member.close()));
   }
 }
 
@@ -203,10 +202,11 @@ export async function askMember(
   { clusterUid }: RemoteStatus,
   settings: ClientSettings,
 ): Promise<Report> {
-  const own = memberAt(address, settings);
+  await using clients = new AsyncDisposableStack();
+  const own = clients.use(memberAt(address, settings));
   const others = settings.endpoints
     .filter((endpoint) => endpoint !== address)
-    .map((through) => ({ through, member: memberAt(through, settings) }));
+    .map((through) => ({ through, member: clients.use(memberAt(through, settings)) }));
   const direct = own.status().then(
     (found): Report => ({ endpoint: address, status: found }),
     (error: unknown): Report => ({ endpoint: address, id, error: error as RaftError }),
@@ -225,11 +225,7 @@ export async function askMember(
     ]);
     return first ?? { endpoint: address, status: found, through };
   });
-  try {
-    return await Promise.any([fitting, ...relayed]).catch(() => direct);
-  } finally {
-    await Promise.all([own, ...others.map(({ member }) => member)].map((each) => each.close()));
-  }
+  return await Promise.any([fitting, ...relayed]).catch(() => direct);
 }
 
 /** Asks an endpoint for its status. Does not retry, because the result should show the current situation. */

@@ -125,16 +125,13 @@ async function replaceState(
   flags: ClientFlags,
 ): Promise<Repaired> {
   const { endpoints, timeoutMs, credentials } = clientSettings(flags);
+  await using clients = new AsyncDisposableStack();
   const members = endpoints.map((each) =>
-    MemberClient.connect(each, { timeoutMs, link: new TcpClientLink(credentials) }),
+    clients.use(MemberClient.connect(each, { timeoutMs, link: new TcpClientLink(credentials) })),
   );
-  try {
-    const reaching = members.map((member) => member.status(id).then(() => member));
-    const member = await Promise.any(reaching).catch(() => reaching[0]);
-    return await (member as MemberClient).repair(id, { from });
-  } finally {
-    await Promise.all(members.map((member) => member.close()));
-  }
+  const reaching = members.map((member) => member.status(id).then(() => member));
+  const member = await Promise.any(reaching).catch(() => reaching[0]);
+  return await (member as MemberClient).repair(id, { from });
 }
 
 function isClean({ outcome, members }: Verification): boolean {
