@@ -18,7 +18,7 @@ function sourcesIn(folder: string): Source[] {
 
 function filesIn(folder: string, pattern: RegExp): Source[] {
   return readdirSync(join(ROOT, folder), { recursive: true, encoding: "utf8" })
-    .filter((name) => pattern.test(name))
+    .filter((name) => pattern.test(name) && !name.includes("node_modules"))
     .map((name) => join(ROOT, folder, name))
     .map((path) => ({
       path: relative(ROOT, path).split(sep).join("/"),
