@@ -20,8 +20,8 @@ export abstract class ModuleMethods {
    *
    * If a command or a query throws, the call rejects with an error that has the same `name`, `message`, `cause` and fields, plus the
    * `outcome` `"rejected"`. The `code` is `RAFT_COMMAND_FAILED` unless the thrown error has a code. Calls also reject like writes and
-   * reads, and with `RAFT_INVALID_COMMAND` if the leader does not know the command or query. With `embed`, the caller's own member runs a
-   * query that the leader does not know.
+   * reads, and with `RAFT_INVALID_COMMAND` or `RAFT_VERSION_MISMATCH` if the leader does not know the command or query. With `embed`, the
+   * caller's own member runs a query that the leader does not know.
    */
   use<Definition extends Module>(
     module: Definition,
