@@ -25,6 +25,7 @@ import type { TransactionOperation } from "../../store/keys/protocol/transaction
 import { fromStored } from "../../store/protocol/values.ts";
 import type { StoreCalls } from "../../store/client/calls.ts";
 import { stored } from "../../store/keys/client/keys.ts";
+import type { StoredValue } from "../../store/protocol/values.ts";
 import { readPages, type ListOptions } from "../../store/client/lists.ts";
 import { abortError } from "../../store/keys/client/transactions.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";
@@ -164,19 +165,14 @@ export class Records {
     participants: readonly string[],
     options: CallOptions,
   ): Promise<void> {
-    const { decision, index } = decided;
+    const { decision } = decided;
     const pending = decision.pending.filter((participant) => !participants.includes(participant));
     if (pending.length > 0 && pending.length === decision.pending.length) return;
     const value = pending.length === 0 ? undefined : recordOf({ ...decision, pending });
-    const write = {
-      key: keyOf(decision.id),
-      expected: { type: "index", modifiedIndex: index },
-      value,
-    } as const;
-    const { result } = await this.#store.call({ type: "compare-and-set", ...write }, options);
+    const { result } = await this.#replace(decided, value, options);
     // Each other write has removed a participant from the list, so this ends.
     const current =
-      result.status === "mismatch" ? decidedIn(write.key, result.previous) : undefined;
+      result.status === "mismatch" ? decidedIn(keyOf(decision.id), result.previous) : undefined;
     if (current !== undefined) await this.confirm(current, participants, options);
   }
 
@@ -192,14 +188,13 @@ export class Records {
   }
 
   /** Marks a decision as adopted, so that it is no longer in doubt. Does nothing if the record has changed. */
-  async adopt({ decision, index }: Decided, options: CallOptions): Promise<void> {
-    const value = recordOf({ ...decision, isAdopted: true });
-    const write = {
-      key: keyOf(decision.id),
-      expected: { type: "index", modifiedIndex: index },
-      value,
-    } as const;
-    await this.#store.call({ type: "compare-and-set", ...write }, options);
+  async adopt(decided: Decided, options: CallOptions): Promise<void> {
+    await this.#replace(decided, recordOf({ ...decided.decision, isAdopted: true }), options);
+  }
+
+  #replace({ decision, index }: Decided, value: StoredValue | undefined, options: CallOptions) {
+    const [key, expected] = [keyOf(decision.id), { type: "index", modifiedIndex: index }] as const;
+    return this.#store.call({ type: "compare-and-set", key, expected, value }, options);
   }
 
   /** Returns the records that say "committed". */

@@ -244,6 +244,13 @@ const reportRules = { claim, report: textUpTo(MAX_REPORT_LENGTH) };
 /** The progress that the handler of a claimed job has reported, as JSON text. */
 export type JobReport = Fields<typeof reportRules>;
 
+/** Common parts of the commands that change one job or queue, if it exists. */
+const IF_FOUND = {
+  ...OTHER_DATA,
+  result: resultOf<Bare<"ok" | "not-found">>(),
+  whenDiskIsFull: "accept",
+} as const;
+
 /** @internal */
 export const jobCommands = {
   /** Changes the given settings of a queue, and keeps the other settings. */
@@ -366,24 +373,12 @@ export const jobCommands = {
   reschedule: command({
     fields: { queue: queueRule, id: jobIdRule, ...timeRules },
     problem: problemOfTime,
-    ...OTHER_DATA,
-    result: resultOf<Bare<"ok" | "not-found">>(),
-    whenDiskIsFull: "accept",
+    ...IF_FOUND,
   }),
   /** Cancels a job. A running job keeps its claim until its worker ends it. Recorded progress is undone. */
-  "cancel-job": command({
-    fields: { queue: queueRule, id: jobIdRule },
-    ...OTHER_DATA,
-    result: resultOf<Bare<"ok" | "not-found">>(),
-    whenDiskIsFull: "accept",
-  }),
+  "cancel-job": command({ fields: { queue: queueRule, id: jobIdRule }, ...IF_FOUND }),
   /** Deletes a job in any state. A running job keeps its claim until its worker ends it. */
-  "delete-job": command({
-    fields: { queue: queueRule, id: jobIdRule },
-    ...OTHER_DATA,
-    result: resultOf<Bare<"ok" | "not-found">>(),
-    whenDiskIsFull: "accept",
-  }),
+  "delete-job": command({ fields: { queue: queueRule, id: jobIdRule }, ...IF_FOUND }),
   /**
    * Deletes the oldest dead letters after a position. Each command handles at most 1,000, or about 1 MiB. The result says how to continue.
    */
@@ -423,12 +418,7 @@ export const jobCommands = {
   /**
    * Deletes the settings, counters and finished jobs of a queue. Also deletes the queue itself if it has no workers, jobs or dead letters.
    */
-  "remove-queue": command({
-    fields: { queue: queueRule },
-    ...OTHER_DATA,
-    result: resultOf<Bare<"ok" | "not-found">>(),
-    whenDiskIsFull: "accept",
-  }),
+  "remove-queue": command({ fields: { queue: queueRule }, ...IF_FOUND }),
   /** Subscribes a queue to a topic, or ends the subscription. The status is "full" if 100 queues are subscribed. */
   subscribe: command({
     fields: { topic: queueRule, queue: queueRule, isSubscribed: trueOrFalse },
