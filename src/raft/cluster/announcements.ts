@@ -3,7 +3,6 @@
 import { nameOf } from "../../core/bootstrap.ts";
 import { isVoter, membersOf } from "../../core/membership.ts";
 import type { Progress } from "../../core/progress.ts";
-import { hasQuorum } from "../../core/quorum.ts";
 import { configurationOf, type Leadership, type RaftState } from "../../core/state.ts";
 import { transferTargetOf } from "../../core/transfer.ts";
 import type { NodeId } from "../../core/types.ts";
@@ -119,7 +118,6 @@ export class Announcements implements Part {
     });
     return {
       all,
-      isMajority: (some) => hasQuorum(configuration, (id) => some.some((each) => each.id === id)),
       advise: (advice) => void (this.advice = advice),
       handOver: (to) =>
         this.#handOver(

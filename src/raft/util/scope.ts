@@ -22,7 +22,7 @@ export class Scope {
   #hasEnded = false;
   /** Callbacks to run when the scope ends. Child scopes and `race` register them. */
   #callbacks: Set<() => void> | undefined;
-  #limit: { readonly delayMs: number; readonly toReason: () => unknown } | undefined;
+  #timeoutMs: number | undefined;
   #timer: { cancel(): void } | undefined;
 
   /** Creates a scope that ends when one of the `parents` ends, with the same reason. */
@@ -42,7 +42,7 @@ export class Scope {
 
   /** The time limit in milliseconds, if there is one. With it, a scope can serve as the options of a call. */
   get timeoutMs(): number | undefined {
-    return this.#limit?.delayMs;
+    return this.#timeoutMs;
   }
 
   /** Ends the scope, unless it has ended. */
@@ -67,15 +67,10 @@ export class Scope {
 
   /** Also ends the scope after `delayMs`. Replaces an earlier time limit. */
   endAfter(delayMs: number, toReason = (): unknown => undefined): this {
-    this.#limit = { delayMs, toReason };
+    this.#timeoutMs = delayMs;
     this.#timer?.cancel();
     this.#timer = this.#clock.setTimer(delayMs, () => this.end(toReason()));
     return this;
-  }
-
-  /** Starts the time limit anew. */
-  renew(): void {
-    if (this.#limit !== undefined) this.endAfter(this.#limit.delayMs, this.#limit.toReason);
   }
 
   /** Resolves when the scope has ended. */
@@ -101,7 +96,7 @@ export class Scope {
   /** Cancels the timer and stops listening to the parents. Afterwards, only `end` ends the scope. */
   dispose(): void {
     this.#timer?.cancel();
-    this.#limit = undefined;
+    this.#timeoutMs = undefined;
     for (const detach of this.#detach.splice(0)) detach();
   }
 

@@ -54,12 +54,12 @@ test("a scope ends for the first reason: its time limit or a parent", async () =
   expect(scopes.map(({ signal }): unknown => signal.reason)).toEqual(["late", "stopped"]);
 });
 
-test("a scope whose time limit is renewed ends later", async () => {
+test("a new time limit of a scope replaces the earlier one", async () => {
   const clock = new ManualClock();
   const scope = new Scope(clock).endAfter(100);
   await clock.advance(99);
 
-  scope.renew();
+  scope.endAfter(100);
   await clock.settle(scope.ended());
 
   expect(clock.now()).toBe(199);
@@ -72,7 +72,6 @@ test("the end of a scope ends its sleep and rejects its race, and dispose leaves
 
   scope.end(new Error("over"));
   scope.dispose();
-  scope.renew();
 
   await expect(race).rejects.toThrow("over");
   await sleep;

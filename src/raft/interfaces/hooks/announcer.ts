@@ -49,7 +49,6 @@ export type VoteAdvice = Readonly<Record<"needed" | "held", readonly LedMember[]
 /** The members of a cluster whose state machine has an `announcer`. */
 export interface LedMembers {
   readonly all: readonly LedMember[];
-  readonly isMajority: (members: readonly LedMember[]) => boolean;
   readonly advise: (advice: VoteAdvice) => void;
   /**
    * Starts a leadership transfer to one of these members, and returns its name. Does nothing if another transfer is in progress, or if all
