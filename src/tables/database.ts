@@ -90,10 +90,8 @@ export class Database {
 
   /** Returns all records below a folder, such as `meta`, with their checksums. */
   async recordsIn(folder: string): Promise<readonly TableRecord[]> {
-    const found: TableRecord[] = [];
     const range = { start: `${folder}/`, end: `${folder}0`, reverse: false };
-    for await (const page of this.store.pages(range)) found.push(...page);
-    return found;
+    return (await Array.fromAsync(this.store.pages(range))).flat();
   }
 
   /** Reads the `meta` record. Returns `false` if the data is incomplete. Throws `RAFT_FORMAT_VERSION`. */

@@ -260,10 +260,8 @@ class DurableTables implements Tables, DurableState, TableMemory {
   }
 
   async readMetadata(): Promise<readonly MetadataEntry[]> {
-    const metadata: MetadataEntry[] = [];
     const range = { start: `${METADATA}/`, end: `${METADATA}0`, reverse: false };
-    for await (const page of this.#pages(range, range.start.length)) metadata.push(...page);
-    return metadata;
+    return (await Array.fromAsync(this.#pages(range, range.start.length))).flat();
   }
 
   async restore(chunks: AsyncIterable<Uint8Array> | ReceivedFiles): Promise<void> {

@@ -69,7 +69,7 @@ export function postgresParticipant<Connection extends PostgresConnection>(
   throwIfInvalid(hasMethods("connect", "on")("the pool", pool));
   if ("connectionParameters" in pool)
     throwIfInvalid(["postgresParticipant needs a Pool of the package pg, not a Client"]);
-  const { prepares, others } = permitsOf(pool);
+  const { prepares, others } = allPermits.getOrInsertComputed(pool, newPermits);
   let listed: readonly Prepared[] = [];
   return {
     async prepare(id, work, signal, timeoutMs = Infinity) {
@@ -274,18 +274,14 @@ class Permits {
 }
 
 /** The permits of each pool. They are stored per pool because several participants can share a pool. */
-const allPermits = new WeakMap<object, ReturnType<typeof permitsOf>>();
+const allPermits = new WeakMap<PostgresPool, ReturnType<typeof newPermits>>();
 
-function permitsOf(pool: PostgresPool): Readonly<Record<"prepares" | "others", Permits>> {
-  const known = allPermits.get(pool);
-  if (known !== undefined) return known;
+function newPermits(pool: PostgresPool): Readonly<Record<"prepares" | "others", Permits>> {
   // The pool has already dropped the connection, and the next call reports it if the server is down.
   pool.on("error", () => undefined);
   const size = pool.options?.max ?? DEFAULT_POOL_SIZE;
   // If all connections waited for the rows of a prepared transaction, none could commit it.
-  const permits = { prepares: new Permits(Math.max(1, size - 1)), others: new Permits(size) };
-  allPermits.set(pool, permits);
-  return permits;
+  return { prepares: new Permits(Math.max(1, size - 1)), others: new Permits(size) };
 }
 
 function literal(text: string): string {

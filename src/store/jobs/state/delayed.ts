@@ -5,6 +5,7 @@
  * A list in memory for each lane would need unlimited memory. So the lanes share a table, and two further lists say when each lane is due.
  */
 
+import { compareText } from "../../../raft/codec/text.ts";
 import type { StateTable } from "../../../raft/interfaces/tables.ts";
 import { atLimit } from "../../../raft/util/bounds.ts";
 import type { JobPriority } from "../protocol/job-operations.ts";
@@ -86,8 +87,8 @@ export class DelayedJobs {
     const ageOf = ({ clock, jobs }: List): number => now[clock] - jobs.next;
     const byAge = (left: List, right: List): number =>
       ageOf(right) - ageOf(left) ||
-      compare(left.lane, right.lane) ||
-      compare(right.name, left.name);
+      compareText(left.lane, right.lane) ||
+      compareText(right.name, left.name);
     const lanes = new Map<string, readonly List[]>();
     for (const list of lists.toSorted(byAge))
       lanes.set(list.lane, [...(lanes.get(list.lane) ?? []), list]);
@@ -109,7 +110,7 @@ export class DelayedJobs {
     }
     for (const list of lists) await this.#giveBack(list);
     return due
-      .toSorted((left, right) => right.age - left.age || compare(left.rank, right.rank))
+      .toSorted((left, right) => right.age - left.age || compareText(left.rank, right.rank))
       .map(({ key }) => key);
   }
 
@@ -170,8 +171,4 @@ export class DelayedJobs {
     if (this.#lists.size < this.#tables.bounds.delayLists) this.#lists.set(name, list);
     return list;
   }
-}
-
-function compare(left: string, right: string): number {
-  return left < right ? -1 : Number(left > right);
 }

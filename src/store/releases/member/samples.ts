@@ -403,9 +403,7 @@ function valueAt(data: unknown, path: Path): unknown {
 }
 
 function byName(all: readonly Field[]): ReadonlyMap<string, readonly Field[]> {
-  const groups = new Map<string, Field[]>(all.map(([path]) => [nameOf(path), []]));
-  for (const field of all) groups.get(nameOf(field[0]))?.push(field);
-  return groups;
+  return Map.groupBy(all, ([path]) => nameOf(path));
 }
 
 /** Lists the outer fields first. */
