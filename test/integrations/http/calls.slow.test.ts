@@ -1,6 +1,7 @@
 /** Tests each call over HTTP against a `Client` of the same cluster. */
 
 import { expect, onTestFinished, test, vi } from "vitest";
+import type { NodeStatus } from "../../../src/raft/node/status.ts";
 import { workflow } from "../../../src/index.ts";
 import { RaftClient } from "../../../src/raft/client/client.ts";
 import { encodeCommand, STORE_NAME } from "../../../src/store/protocol/commands.ts";
@@ -142,6 +143,27 @@ test("a watch continues at another server with the position of its last event", 
 
   expect((await next)["type"]).toBe("changes");
   expect((await next)["changes"]).toEqual([{ type: "delete", key: "c/a", index: deletion.index }]);
+});
+
+test("a watch misses no change at a server whose member is behind its position", async () => {
+  const { members, front, client } = await start();
+  const { id, leader = "" } = members.nodes
+    .map((node) => node.status())
+    .find(({ role }) => role === "follower") as NodeStatus;
+  const behind = await members.front({}, { endpoints: [`${id}:1`] });
+  await behind.call("watch/next", { prefix: "c/" });
+  members.network.cut(leader, id);
+  await client.put("c/a", 1);
+  const { after } = await front.call("watch/next", { prefix: "c/" });
+  await client.delete("c/a");
+
+  const next = behind.call("watch/next", { prefix: "c/", after });
+  await behind.untilPolls(1);
+  const asked = members.clock.now();
+  await vi.waitUntil(() => members.clock.now() > asked + 50, LONG_TIMEOUT);
+  members.network.healAll();
+
+  expect(await next).toMatchObject({ type: "changes", changes: [{ type: "delete", key: "c/a" }] });
 });
 
 test("a lock is requested, awaited and released through different servers, in turn with a Client", async () => {

@@ -1,7 +1,7 @@
 /** The client's watch: the state of some keys, and then every change. */
 
 import type { Calls } from "../../../raft/client/calls.ts";
-import type { CallOptions } from "../../../raft/client/options.ts";
+import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
 import { detached } from "../../../raft/codec/msgpack.ts";
 import { compareText } from "../../../raft/codec/text.ts";
 import type { LogIndex } from "../../../core/types.ts";
@@ -257,20 +257,23 @@ export class ChangeReader {
   async changes(
     position: Position,
     wait: boolean,
-    options: CallOptions,
+    options: ReadOptions,
   ): Promise<Step | undefined> {
     const { index, timeline } = position;
-    const { signal, timeoutMs } = options;
+    // A waiting poll may start from a stale state, because it ends when the member learns of a change. This saves a round of heartbeats.
+    // Without a timeline, the index comes from the caller and the member may not have reached it, so the read must be linearizable.
+    const mayBeStale = wait && timeline !== undefined;
+    const { signal, timeoutMs, consistency = mayBeStale ? "local" : "linearizable" } = options;
+    const poll = (given: AbortSignal | undefined) =>
+      this.#poll(position, wait, { signal: given, timeoutMs, consistency });
     const { isPrefix, text } = this.#selection;
     try {
       // Other polls must see the writes before them, or have their own time limit.
-      const found = await (wait && timeline !== undefined && timeoutMs === undefined
+      const found = await (mayBeStale && timeoutMs === undefined
         ? sharedPolls
             .getOrInsertComputed(this.#calls, ({ settings }) => new SharedPolls(settings.clock))
-            .join(`${timeline} ${index} ${isPrefix} ${text}`, signal, (given) =>
-              this.#poll(position, wait, { signal: given }),
-            )
-        : this.#poll(position, wait, options));
+            .join(`${consistency} ${timeline} ${index} ${isPrefix} ${text}`, signal, poll)
+        : poll(signal));
       if (found === undefined) return undefined;
       // Within `accept`, a row that cannot be read would count as a fault of the member.
       const changes = found.changes.map((each) =>
@@ -287,12 +290,9 @@ export class ChangeReader {
   #poll(
     { index, timeline }: Position,
     wait: boolean,
-    options: CallOptions,
+    options: ReadOptions,
   ): Promise<Found | undefined> {
     const query = { type: "changes", ...this.#selection, after: index, wait };
-    // A waiting poll may start from a stale state, because it ends when the member learns of a change. This saves a round of heartbeats.
-    // Without a timeline, the index comes from the caller and the member may not have reached it, so the read must be linearizable.
-    const consistency = wait && timeline !== undefined ? "local" : "linearizable";
     const accept = (_: LogIndex, value: unknown): Found | undefined => {
       const { encoded, begun } = value as ChangesAnswer;
       const found = changesFrom(encoded);
@@ -300,7 +300,7 @@ export class ChangeReader {
       const position = this.#at(found.index);
       return { changes: found.changes, begun, position, bytes: encoded.length };
     };
-    return this.#calls.poll(query, accept, { consistency, ...options }, timeline);
+    return this.#calls.poll(query, accept, options, timeline);
   }
 
   /** Converts a change to the form that the application gets. */
