@@ -51,8 +51,10 @@ async function* answersTo(
 ): AsyncGenerator<Answered<unknown>, void> {
   using watching = scope.endWith(given).endWith(calls.closing);
   const { signal } = watching;
-  try {
-    for (let seen: string | undefined; ;) {
+  let seen: string | undefined;
+  // A variable of the generator would keep the last answer, which can be large, while the watch waits.
+  const next = async (): Promise<Answered<unknown>> => {
+    for (;;) {
       const forms = new TwoForms(plain, exactQuery(text, seen));
       const accept = (index: LogIndex, value: unknown) =>
         forms.isExact
@@ -61,12 +63,15 @@ async function* answersTo(
       const found = await (seen === undefined
         ? calls.read(forms, accept, { signal })
         : calls.poll(forms, accept, { signal, consistency: "local" }).catch(unlessOverloaded));
-      if (found === undefined) await scope.sleep(RETRY_MS);
-      else {
+      if (found !== undefined) {
         seen = digestOf(found.text);
-        yield { index: found.index, answer: found.answer };
+        return { index: found.index, answer: found.answer };
       }
+      await scope.sleep(RETRY_MS);
     }
+  };
+  try {
+    for (;;) yield await next();
   } catch (error) {
     if (!scope.hasEnded) throw error;
   }

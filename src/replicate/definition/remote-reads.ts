@@ -53,7 +53,7 @@ export class RemoteReads {
       if (digest !== seen) changed = answer;
       return digest;
     });
-    watch.text = toText("answer", seen);
+    watch.seen = toText("answer", seen);
     const wait = new Wait(() => watches.forget(watch));
     watches.add(watch, (failing) => wait.wake(() => (failing ? this.#ask(failing) : changed)));
     return wait;

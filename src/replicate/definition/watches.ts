@@ -4,7 +4,8 @@
  */
 
 import type { Machine } from "./machine.ts";
-import { toText } from "../../raft/codec/values.ts";
+import { digestOf } from "../../raft/codec/exact-query.ts";
+import { fromText, toText } from "../../raft/codec/values.ts";
 import { codeOf } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
 import { Scope } from "../../raft/util/scope.ts";
@@ -18,15 +19,20 @@ type Poll = (query: Select, signal: AbortSignal) => Promise<unknown>;
 /** A selector runs at most once in `minMs`. After a slice, the loop rests. */
 const PACE = { minMs: 10, sliceMs: 8, factor: 4, maxMs: 5000 };
 
+/** Maximum length of the text of a value that a watch keeps while it waits. Of a longer one, it keeps the digest. */
+const KEPT_LENGTH = 4096;
+
 /** One watch. */
 export class Watch {
-  /** The revision of the state at its last look, and the value that it has found there. */
+  /** The revision of the state at its last look, and the text or the digest of the value that it has found there. */
   revision = -1;
-  text = "";
+  seen = "";
   /** The rest in milliseconds that its last look has caused, and when the whole rest ends. */
   debt = { ms: 0, until: 0 };
   readonly #machine: Machine;
   readonly #select: Select;
+  /** The text of a new value, until `take`. */
+  #text = "";
 
   constructor(machine: Machine, select: Select) {
     this.#machine = machine;
@@ -35,8 +41,18 @@ export class Watch {
 
   readonly look: Select = (state, info) => {
     this.revision = this.#machine.revision;
-    return (this.text = toText("answer", this.#select(state, info)));
+    const text = toText("answer", this.#select(state, info));
+    const seen = text.length > KEPT_LENGTH ? digestOf(text) : text;
+    if (seen !== this.seen) this.#text = text;
+    return (this.seen = seen);
   };
+
+  /** Returns the new value that a look has found. */
+  take(): unknown {
+    const text = this.#text;
+    this.#text = "";
+    return fromText(text, "trusted");
+  }
 }
 
 /** Gets nothing if the value differs. Otherwise it gets a query that fails with the error of the watch. */
@@ -57,9 +73,9 @@ export class Watches {
     this.#poll = poll;
   }
 
-  /** Resolves when `watch.text` has changed. Rejects like a read, also when `scope` ends. */
+  /** Resolves when `watch.seen` has changed. Rejects like a read, also when `scope` ends. */
   async nextOf(watch: Watch, scope: Scope): Promise<void> {
-    for (const { text } = watch; watch.text === text;) {
+    for (const { seen } = watch; watch.seen === seen;) {
       const woken = new Promise<Select | undefined>((wake) => this.add(watch, wake));
       try {
         const failing = await scope.race(woken);
@@ -70,7 +86,7 @@ export class Watches {
     }
   }
 
-  /** Calls `wake` once, when a look at the state finds another `watch.text`. */
+  /** Calls `wake` once, when a look at the state finds another `watch.seen`. */
   add(watch: Watch, wake: Wake): void {
     this.#waiting.set(watch, wake);
     if (this.#loop === undefined) void this.#run((this.#loop = new Scope(this.#clock)));
@@ -122,11 +138,11 @@ export class Watches {
       const at = this.#clock.now();
       if (last !== undefined && at > startedAt + PACE.sliceMs) break;
       last = { watch, at };
-      const { text } = watch;
+      const { seen } = watch;
       waiting.delete(watch);
       try {
         // Each selector is a read of its own, so that it gets its own copies of dates and bytes.
-        if (machine.view(() => watch.look(state, info)) === text) waiting.set(watch, wake);
+        if (machine.view(() => watch.look(state, info)) === seen) waiting.set(watch, wake);
         else wake();
       } catch (error) {
         wake(() => {

@@ -21,7 +21,7 @@ import { errorLine, MARK, resultFrom } from "../definition/commands.ts";
 import type { Machine } from "../definition/machine.ts";
 import { withBareState } from "../draft/views.ts";
 import { HeldInputs, PART_BYTES, sizeOfValue } from "../../raft/codec/sizes.ts";
-import { copyOf, fromText } from "../../raft/codec/values.ts";
+import { copyOf } from "../../raft/codec/values.ts";
 import { NodeCall } from "../../raft/node/call.ts";
 import type { RaftNode } from "../../raft/node/node.ts";
 import type { Consistency } from "../../raft/node/reads.ts";
@@ -286,7 +286,7 @@ export class DefinitionCalls {
     try {
       await this.read(watch.look, { signal });
       for (;;) {
-        yield fromText(watch.text, "trusted");
+        yield watch.take();
         await this.#watches.nextOf(watch, scope);
       }
     } catch (error) {

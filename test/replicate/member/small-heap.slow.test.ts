@@ -7,12 +7,13 @@ import { expect, test } from "vitest";
 async function outputOf(program: string): Promise<string> {
   const code = `
     import { memoryStorage, replicate } from "quorate/raft";
+    import { RaftClient } from "quorate/raft/client";
     import { z } from "zod";
     const run = (state) => (state.count += 1);
     const large = (state) => Buffer.alloc(2 ** 20, run(state) % 26 + 97).toString();
     const store = (state) => void (state.text = large(state));
     const commands = { any: run, large, store, numbers: { input: z.array(z.number()), run } };
-    const v1 = { name: "test", initial: { count: 0 }, commands };
+    const v1 = { name: "test", initial: { count: 0 }, commands, query: (state) => state.text };
     const logger = { debug() {}, info() {}, warn() {}, error: console.error };
     const options = { storage: memoryStorage(), timeoutMs: 120_000, logger };
     const member = await replicate({ ...v1, version: 2, previous: v1, ...options });
@@ -68,3 +69,24 @@ test.each([
     expect(output).toBe(`${name} ok,any ok,${name} RAFT_OVERLOADED,true ok`);
   },
 );
+
+test.each([
+  ["local", "member.watch((state) => state.text)"],
+  ["remote", "client.watch()"],
+])("200 %s watches do not keep answers of 1 MiB while they wait", async (_, watch) => {
+  const output = await outputOf(`
+    await member.propose("store");
+    const endpoints = [member.node.status().members[0].address];
+    await using client = RaftClient.connect({ endpoints, stateMachine: "test", timeoutMs: 120_000 });
+    const lengthOfNext = (watch) => watch.next().then(({ value }) => (value.answer ?? value).length);
+    const lengths = [];
+    for (let count = 0; count < 200; count += 1) {
+      const watch = ${watch};
+      await lengthOfNext(watch);
+      lengths.push(lengthOfNext(watch));
+    }
+    await member.propose("store");
+    return [...new Set(await Promise.all(lengths))].join();`);
+
+  expect(output).toBe(`${2 ** 20} ok`);
+});
