@@ -86,16 +86,20 @@ async function* eventsOf(
     after === undefined ? undefined : { index: after, timeline: undefined };
   // Keeps the event listener of the signal, which each poll would otherwise add and remove. Only this watch has the signal.
   onAbort(signal, () => undefined);
-  for (;;) {
-    // The next request is only sent when the caller wants the next event, so a slow caller delays only itself.
-    const step =
-      position === undefined
-        ? await reader.state({ signal })
-        : await reader.next(position, true, { signal });
-    const isNews = step.event.type === "state" || step.event.index !== position?.index;
-    position = step.position;
-    if (isNews) yield step.event;
-  }
+  // A variable of the generator would keep the last event, which can be large, while the watch waits.
+  const next = async (): Promise<WatchEvent> => {
+    for (;;) {
+      const step =
+        position === undefined
+          ? await reader.state({ signal })
+          : await reader.next(position, true, { signal });
+      const isNews = step.event.type === "state" || step.event.index !== position?.index;
+      position = step.position;
+      if (isNews) return step.event;
+    }
+  };
+  // The next request is only sent when the caller wants the next event, so a slow caller delays only itself.
+  for (;;) yield await next();
 }
 
 /** Keys per page. A page with large values has fewer. */

@@ -1,5 +1,6 @@
 /** Tests of `client.watch` at a cluster whose members share one state machine. */
 
+import { setImmediate } from "node:timers/promises";
 import { describe, expect, test } from "vitest";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { RaftError } from "../../../../src/raft/errors.ts";
@@ -7,6 +8,7 @@ import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
 import type { KeyOperation } from "../../../../src/store/keys/protocol/keys.ts";
 import { kvStore } from "../../../../src/store/member/kv-store.ts";
 import type { WatchEvent } from "../../../../src/store/watch/client/watch.ts";
+import { collectGarbage } from "../../../support/garbage.ts";
 import { failure, outcome, setUp, type Setup } from "../../support/client.ts";
 
 type Events = AsyncIterator<WatchEvent>;
@@ -367,4 +369,20 @@ describe("a slow caller", () => {
       Array.from({ length: 1000 }, (_, n) => n + 1),
     );
   });
+});
+
+test("a watch that waits does not keep the values of its last event", async () => {
+  const setup = setUp();
+  apply(setup, { type: "put", key: "a", value: { json: "[1]" } });
+  const events = setup.client.watch({ key: "a" });
+  const value = await nextOf(setup, events).then(
+    (event) => new WeakRef(event?.changes[0]?.value as object),
+  );
+
+  void events.next();
+  await setup.clock.settle();
+  await setImmediate();
+  collectGarbage();
+
+  expect(value.deref()).toBeUndefined();
 });
