@@ -112,6 +112,7 @@ describe("the packed files", () => {
       "dist/bundles/sim/main.js",
       "dist/bundles/bench/main.js",
       "bench/etcd/load/main.go",
+      "bench/etcd/member/main.go",
       "dist/bundles/playground.html",
     ];
     const needed = [...entries, ...Object.values(manifest.bin), ...others];
