@@ -182,6 +182,7 @@ export function messageOf(error: unknown): string {
 
 /**
  * Returns whether an error or one of its causes is a stack overflow. An overflow is the fault of the caller, not of the code that threw.
+ * V8 gives it no code, so only its text tells it from other range errors.
  */
 export function isStackOverflow(error: unknown): boolean {
   if (error instanceof RaftError) return isStackOverflow(error.cause);
@@ -206,7 +207,7 @@ export function storageFailure(cause: unknown, what: string): RaftError {
   return new RaftError("RAFT_STORAGE_FAILED", text, { cause });
 }
 
-/** Returns the error for a package with native code that cannot be loaded. */
+/** Returns the error for a package with native code that cannot be loaded. The loaders report the cause only as text, which chooses the advice. */
 export function cannotLoad(name: string, cause: unknown): RaftError {
   // The package is there, and a later attempt can succeed.
   if (/too many open files/i.test(messageOf(cause)))

@@ -6,6 +6,7 @@
  * command, which certainly has no effect.
  */
 
+import { assert } from "../../core/assert.ts";
 import type { Proposed, CallRefusal } from "../../core/ready.ts";
 import type { Entry, EntryId, LogIndex, Term } from "../../core/types.ts";
 import { RaftError, rejection, type LeaderHint } from "../errors.ts";
@@ -154,6 +155,7 @@ export class Proposals<Result> {
 
   /** Takes the first queued command for a `Runner`. `onAppended` or `failTaken` must follow before the next call. */
   takeNext(): Uint8Array | undefined {
+    assert(this.#taken === undefined, "the leader runs one command at a time");
     this.#taken = this.#queue.shift();
     return this.#taken.commands[0];
   }
@@ -291,6 +293,7 @@ export class Proposals<Result> {
   }
 
   #advance(batch: Batch<Result>, count: number): void {
+    assert(batch.position + count <= batch.end, "each proposal gets one answer");
     batch.nextIndex += count;
     batch.position += count;
     this.#inLog -= count;

@@ -6,6 +6,7 @@
  * If the state machine returns a `Wait`, the query runs again when it is woken. It needs no second confirmation: the state only gets newer.
  */
 
+import { assert } from "../../core/assert.ts";
 import type { Input, ReadOutcome } from "../../core/ready.ts";
 import type { RaftState } from "../../core/state.ts";
 import type { LogIndex, Write } from "../../core/types.ts";
@@ -93,6 +94,7 @@ export class Reads<Query, Answer> {
   readonly #waiting = new Map<Read<Query, Answer>, Wait>();
   #woken: { readonly read: Read<Query, Answer>; readonly answer: (() => unknown) | undefined }[] =
     [];
+  #answeredAt: LogIndex = 0;
   /** Number of times that the state was replaced. */
   #restores = 0;
   /** The reads that wait for their turn to run, and not for a change. */
@@ -146,6 +148,8 @@ export class Reads<Query, Answer> {
   /** Answers all reads that are ready. The state machine must be idle, and must have applied everything up to `lastApplied`. */
   answer(lastApplied: LogIndex): void {
     const { slice, onWake } = this.#hooks;
+    assert(lastApplied >= this.#answeredAt, "no read gets an older state than an earlier read");
+    this.#answeredAt = lastApplied;
     slice?.begin();
     if (this.#deferred.size > 0) this.#askDeferred(lastApplied);
     for (const read of this.#takeQueue("local")) this.#askNew(read, lastApplied);

@@ -58,7 +58,7 @@ test("a new member treats the peers in old configurations as optional while it h
   expect(needed()).toEqual(["n1"]);
 });
 
-test("rule 93, F5: the addresses in a snapshot come after those that a peer has announced and those in the options", () => {
+test("rule 93: the addresses in a snapshot come after those that a peer has announced and those in the options", () => {
   const members = new Members(SELF, new Map([["n2", "n2:new"]]), ELECTION_TIMEOUT_MS);
   const peer = { name: "n3", nodeId: "n3/1", address: "n3:new", ...PEER };
   const logged = configurationAt(1, "n2", "n3");

@@ -10,7 +10,7 @@ import { ELECTION_TIMEOUT_MS, Hosts } from "./hosts.ts";
 const FIRST = ["n1", "n2", "n3"] as const;
 const LAST = ["n4", "n5", "n6"] as const;
 
-test("F1: members that were started next to a cluster of one say how to add them, and it grows to five and shrinks to one", async () => {
+test("members that were started next to a cluster of one say how to add them, and it grows to five and shrinks to one", async () => {
   const hosts = await Hosts.cluster(["n1"]);
   const others = ["n2", "n3", "n4", "n5"];
   const pauseMs = await hosts.underLoad(["n1"], async (progress) => {

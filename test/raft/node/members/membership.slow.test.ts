@@ -470,7 +470,7 @@ test("a member of another name or another cluster, or with old data, is not adde
   await cluster.stop();
 });
 
-test("F1: members that were started with the complete list wait for the cluster of n1, which then adds them", async () => {
+test("members that were started with the complete list wait for the cluster of n1, which then adds them", async () => {
   const cluster = await startAlone();
   await cluster.clock.settle(cluster.node("n1").propose(bytes("old")));
   await cluster.boot("n2", undefined, { members: membersNamed("n1", "n2", "n3", "n4") });
