@@ -28,6 +28,9 @@ import { checkEarlierLog } from "./earlier-log.ts";
 import { guardVersion } from "./version-file.ts";
 import { prepareFolder } from "./prepare-folder.ts";
 
+/** With the core's 128 KiB per turn, large commands would arrive faster than they are applied, and would have to be read from the disk again. */
+const TUNING = { maxApplyBytes: 2 ** 20 };
+
 type Options = ReplicateOptions & Partial<Pick<NodeOptions, "stateMachine" | "whileLeading">>;
 
 /** After its `timeoutMs`, `close` checks every `LOOK_MS` for a storage call that has run for `STUCK_MS`, and then stops waiting. */
@@ -67,7 +70,7 @@ export async function startReplica(options: Options) {
   const own = await withIdentity(prepared, settings.data, (named) => (id = named));
   const ifEmpty = data === undefined ? await refusalToLeave(settings, name) : undefined;
   const parts = { ...served, whileLeading, storage: watch.storage, transport, logger, ifEmpty };
-  const node = starting.use(await RaftNode.start({ ...own, ...parts }));
+  const node = starting.use(await RaftNode.start({ tuning: TUNING, ...own, ...parts }));
   logStart(node, logger, options.listen ?? own.address, data ?? "its own storage");
   if (data !== undefined) endInfo = keepMemberInfo(node, settings, logger);
   const client = new Calls({
