@@ -101,11 +101,14 @@ await bundleReport();
 rmSync(FOLDER, { recursive: true, force: true });
 const { output } = await build({
   input: Object.fromEntries(entries.map((path) => [path, `./dist/${path}`])),
-  external: (name, _importer, isResolved) => !isResolved && !name.startsWith("."),
+  // Rolldown brings the helpers of `transform` along.
+  external: (name, _importer, isResolved) => !isResolved && !/^(?:\.|@oxc-project\/)/.test(name),
   // With "node", the helpers of Rolldown read `import.meta.url`, which is missing if a service bundles its client as CommonJS.
   platform: "neutral",
   // The bundlers of services read code that never runs, as in `loadKoffi`.
   treeshake: false,
+  // The bundlers and test runners of services parse these files, and many of them do not know `using`.
+  transform: { target: "es2025" },
   // The groups need this. A test checks that no entry point gets more exports.
   preserveEntrySignatures: "allow-extension",
   plugins: [{ name: "no-bare-imports", generateBundle: (_, files) => removeBareImports(files) }],
