@@ -92,7 +92,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
   "only the model checker, `simulate`, tests or users of `quorate/core` call it": `
     core/log: storedStateOf; core/raft: clone; core/state: clone; replicate/definition/json-state: jsonState, version;
     replicate/draft/copier: copy; replicate/draft/views: set, delete, clear, refuse;
-    raft/node/node: submit; raft/node/snapshots/taker: get size; raft/util/scope: renew;`,
+    raft/node/node: submit; raft/node/snapshots/taker: get size;`,
   "only HTTP, metrics, Keyv, session libraries or the command line call it": `
     raft/node/events: get #name, #publishTurn; tables/records: recordsInSnapshot; raft/util/logging: publicText;
     integrations/adapters/order: runAlone, idle; integrations/adapters/sessions: toJSON;

@@ -67,15 +67,7 @@ export class FakeCluster implements ClientLink {
   /** Reactions to the next reads. */
   readonly readScript: Fate[] = [];
   readonly held: Held[] = [];
-  readonly #reads: Reads<never, unknown> = new Reads(
-    { query: (query, index) => this.store.stateMachine.query(query, index) },
-    Infinity,
-    {
-      clock: { now: () => this.clock.now() },
-      onDamage: () => undefined,
-      onWake: () => this.clock.soon(() => this.#reads.answer(this.index)),
-    },
-  );
+  #reads = this.#newReads();
   /** Names of the members. */
   members: readonly string[] = ["n1", "n2", "n3"];
   /** Random id of the cluster. */
@@ -155,7 +147,20 @@ export class FakeCluster implements ClientLink {
     for (const connection of this.#open.keys()) connection.break();
     this.store = kvStore({ clock: this.clock });
     this.index = 0;
+    this.#reads = this.#newReads();
     this.uid = "second";
+  }
+
+  #newReads(): Reads<never, unknown> {
+    return new Reads(
+      { query: (query, index) => this.store.stateMachine.query(query, index) },
+      Infinity,
+      {
+        clock: { now: () => this.clock.now() },
+        onDamage: () => undefined,
+        onWake: () => this.clock.soon(() => this.#reads.answer(this.index)),
+      },
+    );
   }
 
   /** Changes the members, and tells all clients. */
