@@ -36,7 +36,7 @@ const NOT_SHRUNK = {
   "needs rows of many shapes, which the simulated tables do not have": `
     samples:SAMPLES,FIELDS`,
   "only forgets what can be learned or computed again": `
-    cron:OFFSETS endpoints:HINT_FAILURES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED state:WANTED`,
+    cron:OFFSETS endpoints:HINT_FAILURES peer-addresses:ANNOUNCED plain-data:KEPT_LABELS rate-limit:REMEMBERED releases:WANTED`,
   "needs far more writes, workers, queues, failures, members or elections than a run has": `
     kept-indexes:UNTRIED capacity:STEP_GROUPS wake-ups:STEP_COST
     worker-liveness:WORKERS cron:KEPT_DEAD_LETTERS discovery:ADDRESSES healing:REPORTS responses:ADDRESSES,MARKS`,
@@ -50,11 +50,11 @@ const OTHERS = {
     indexes:INDEXES,FIELDS,FIELD_LENGTH journals:SIGNAL_NAMES unhandled-rejections:SEARCHED
     log-entries:ID_LENGTH,ADDRESS_LENGTH module-calls:ARGUMENTS messages:TEXT_LENGTH,LISTED_MEMBERS
     msgpack-reader:DEPTH,DATA_DEPTH,VALUES plain-data:DEPTH recorded-effects:BYTES requests:QUERY_BYTES schedules:TIME
-    contents:HOLES runner:PATCH_BYTES sizes:TEXT_BYTES,PART_BYTES
+    contents:HOLES runner:PATCH_BYTES sizes:TEXT_BYTES,PART_BYTES,SMALL_BYTES
     responses:CLIENT_FRAME_BYTES,COMMAND_BYTES transactions:TRANSACTION_ITEMS,TOUCHED_LENGTH,ANSWER_BYTES definition:VALUE_BYTES values:DEPTH,DIGITS,KEY_LENGTH,VALUE_LENGTH`,
   "only shortens a report or a log": `
     attempt:CAUSES authorization:DETAILS check:FINDINGS checksum:TABLES,LABEL_LENGTH,DIFFERENCES error-fields:ERROR_LENGTH events:PAST
-    jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT runner:LARGE_RESULT recent-failures:LENGTH,LISTED logging:REPETITIONS,LINES,SUBJECTS
+    jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT runner:LARGE_RESULT recent-failures:LENGTH coordinator:FAILURES responses:REFUSAL_LENGTH logging:REPETITIONS,LINES,SUBJECTS
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
     blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS command-queue:SMALL_PER_LARGE connection:TIMEOUT_FACTOR repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
@@ -65,7 +65,7 @@ const OTHERS = {
   "only chooses the path of a single large value": `
     shared-memory:OWN_LENGTH connection:LARGE_BYTES durable-table:LARGE_BYTES keys:LEASED_LENGTH,PLAIN_LENGTH msgpack:SHARED_BYTES
     held-state:SMALL_VALUES in-process-reads:ARGUMENTS_LENGTH recorded-effects:LARGE_LENGTH,GUESSED_LENGTH
-    write-and-sync:BUFFER_BYTES diff:BLOCK_BYTES,DEPTH calls:SMALL_BYTES`,
+    write-and-sync:BUFFER_BYTES diff:BLOCK_BYTES,DEPTH watches:KEPT_LENGTH`,
   "is the default or the highest value of a bound or an option": `
     changes:TARGET_ANSWER_BYTES job-operations:WAITING jobs:ATTENDANCE,DEAD_LETTERS
     journals:RESULT_BYTES,ENTRIES keys:RANGE_LIMIT session-storage:WINDOW sessions:BATCHED_CALLS storage:CHUNK_BYTES`,
