@@ -26,7 +26,8 @@ export function build(
     const source = changes.filter((change) => change.file === file).reduce(changed, read(file));
     const compiled = transformSync(file, source, {
       tsconfig: join(sources, "tsconfig.json"),
-      target: "es2025",
+      // An older target would replace `using` by a helper from a package that is not installed.
+      target: "esnext",
     });
     const [error] = compiled.errors;
     if (error !== undefined) throw error;
