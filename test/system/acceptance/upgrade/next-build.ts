@@ -28,7 +28,7 @@ const PATCH: readonly (readonly [module: string, old: string, replacement: strin
     },`,
   ],
   [
-    "state/store",
+    "keys/state/handlers",
     "increment: operate,",
     `increment: ({ times = 1, ...command }, moment) => operate({ ...command, by: command.by * times }, moment),
     decrement: ({ key }, moment) => operate({ type: "increment", key, by: -1 }, moment),`,
