@@ -12,7 +12,7 @@ const THREAD = "src/store/embed/thread-main.js";
 const SUPERVISOR = "src/store/embed/supervisor.js";
 /** `replicate` loads this module later. */
 const REPLICA = "src/replicate/member/replica.js";
-/** As an entry point, this module stays in its folder, next to its page. */
+/** This module loads its page by a relative path. Making it an entry point keeps it in that folder. */
 const REPORT = "sim/simulator/report/report-page.js";
 /** `quorate sim` and `quorate bench`, and the modules that they load by path in other threads and processes. */
 const PROGRAMS = [

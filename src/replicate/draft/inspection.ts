@@ -1,4 +1,4 @@
-/** What `util.inspect` prints for a draft or a view: a plain value with the same first level. */
+/** Lets `util.inspect` print a draft or a view like the plain value. It prints a shallow copy in its place. */
 
 const LAST = new WeakMap<object, object>();
 

@@ -29,7 +29,7 @@ interface Results extends Record<"close" | "fsync" | "fdatasync" | "rename" | "u
 
 type Reply = { readonly value: unknown } | { readonly error: { readonly message: string } };
 
-/** What the thread must do. `call` takes a message from its port. */
+/** The kinds of work for the thread. For `call`, the name and the arguments of the function arrive as a message. */
 const TASKS = { call: 1, read: 2, write: 3 };
 
 /**
