@@ -41,6 +41,8 @@ const ABSENT = "it does not respond";
 export interface CheckHost extends Pick<Host, "state" | "members"> {
   /** Returns the result of the last check that this member knows of. */
   readonly last: () => Verification | undefined;
+  /** Returns the time in milliseconds for which this member has run, without its pauses. */
+  readonly awakeMs: () => number;
   /** Sends a message to any member, including this member itself. */
   readonly send: (message: ChecksumRequest | VerdictMessage) => void;
 }
@@ -50,7 +52,7 @@ interface Caller {
   reject(error: RaftError): void;
 }
 
-/** A check in progress. Times are in milliseconds of the clock. */
+/** A check in progress. Its times are those of `awakeMs`, because a paused leader can neither ask nor listen. */
 interface Check {
   readonly request: Pick<ChecksumRequest, "term" | "number" | "index">;
   readonly startedAt: number;
@@ -92,13 +94,13 @@ export class Checks {
       return this.#isIdle
         ? undefined
         : this.end(rejection("RAFT_NOT_LEADER", "the leader has changed"));
-    if (this.#check === undefined && this.#isDue(now)) this.#begin(now, 0);
-    if (this.#check !== undefined) this.#continue(this.#check, now);
-    if (now >= this.#sentAt + this.#timeOf(REPEAT_TIMEOUTS)) this.#announce(this.#host.last(), now);
+    if (this.#check === undefined && this.#isDue(now)) this.#begin(0);
+    if (this.#check !== undefined) this.#continue(this.#check);
+    if (now >= this.#sentAt + this.#timeOf(REPEAT_TIMEOUTS)) this.#announce(this.#host.last());
   }
 
   onReport({ from, term, number, progress, checksum, problem }: ChecksumReport): void {
-    const now = this.#settings.clock.now();
+    const now = this.#host.awakeMs();
     const check = this.#check;
     this.#host.members.gone.delete(from);
     // A report with number 0 asks for a new check, because the last result does not cover the member's state.
@@ -107,7 +109,7 @@ export class Checks {
     if (working === undefined || term !== check?.request.term || number !== check.request.number)
       return;
     const isEarly = now < check.startedAt + this.#timeOf(2) && check.restarts < MAX_RESTARTS;
-    if (problem === MISSED && isEarly) return this.#begin(now, check.restarts + 1);
+    if (problem === MISSED && isEarly) return this.#begin(check.restarts + 1);
     working.heardAt = now;
     if (progress > working.progress) Object.assign(working, { progress, progressAt: now });
     const finding = checksum ?? problem;
@@ -158,8 +160,9 @@ export class Checks {
     return !hasBothSides(members.flatMap(({ id }) => verdictFor(id, last) ?? []));
   }
 
-  #begin(now: number, restarts: number): void {
+  #begin(restarts: number): void {
     const { state, members } = this.#host;
+    const now = this.#host.awakeMs();
     this.#number += 1;
     this.#isWanted = false;
     this.#callers.push(...this.#nextCallers.splice(0));
@@ -191,7 +194,8 @@ export class Checks {
       this.#host.send({ type: "ChecksumRequest", from, to, ...check.request, ...haste });
   }
 
-  #continue(check: Check, now: number): void {
+  #continue(check: Check): void {
+    const now = this.#host.awakeMs();
     const configuration = configurationOf(this.#host.state);
     if (now >= check.askedAt + this.#timeOf(1)) {
       const isDone = (id: NodeId): boolean => typeof check.findings.get(id) === "object";
@@ -214,12 +218,12 @@ export class Checks {
     const verification = { ...verdict, ...check.request, time };
     this.#check = undefined;
     for (const caller of this.#callers.splice(0)) caller.resolve(verification);
-    this.#announce(withoutKeys(verification), now);
+    this.#announce(withoutKeys(verification));
   }
 
   /** Sends the result to all members. It is called repeatedly, for members that have missed the message or were restarted. */
-  #announce(verification: Verification | undefined, now: number): void {
-    this.#sentAt = now;
+  #announce(verification: Verification | undefined): void {
+    this.#sentAt = this.#host.state.now;
     if (verification === undefined) return;
     const from = this.#settings.raft.id;
     for (const { id: to } of membersOf(configurationOf(this.#host.state)))

@@ -167,7 +167,7 @@ export const MISSED = "it had passed the log index of the check";
 /** A member's part in one check: it waits for the log index, captures its state there, and computes the checksum while later commands are applied. */
 export class Reading {
   readonly request: ChecksumRequest;
-  /** When the leader last asked for this checksum. */
+  /** When the leader last asked for this checksum, as a time of `CheckHost.awakeMs`. */
   askedAt = 0;
   /** Whether a caller of `verify` was waiting at that time. */
   isAwaited = false;

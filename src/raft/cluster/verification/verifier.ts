@@ -44,6 +44,9 @@ export class Verifier implements Part {
   readonly #settings: PartSettings;
   readonly #node: Host;
   #reading: Reading | undefined;
+  /** See `CheckHost.awakeMs`. `#turnAt` is the time of the last turn. */
+  #awakeMs = 0;
+  #turnAt: number;
   /** Whether this member's mismatches in the last result apply to its current state, and not to a state that was replaced. */
   #isOwn = false;
   /** Whether `#isOwn` is only a guess. A state in memory saves no metadata, so it is unknown whether its fault survived a restart. */
@@ -58,10 +61,12 @@ export class Verifier implements Part {
   constructor(settings: PartSettings, node: Host, saved: ReadonlyMap<string, Uint8Array>) {
     this.#settings = settings;
     this.#node = node;
+    this.#turnAt = node.state.now;
     this.checks = new Checks(settings, {
       state: node.state,
       members: node.members,
       last: () => this.last,
+      awakeMs: () => this.#awakeMs,
       send: (message) => this.#send(message),
     });
     const metadata = saved.get(VERIFIER_KEY);
@@ -120,7 +125,10 @@ export class Verifier implements Part {
 
   onTurn(): void {
     const { raft } = this.#settings;
-    const [wanted, { leader, currentTerm, now }] = [this.#wanted, this.#node.state];
+    const [wanted, { leader, currentTerm, now, graceMs }] = [this.#wanted, this.#node.state];
+    // A member that runs has a turn within two election timeouts.
+    this.#awakeMs += Math.min(now - this.#turnAt, 2 * raft.electionTimeoutMs);
+    this.#turnAt = now;
     const isDue = now >= wanted.askedAt + raft.electionTimeoutMs;
     const isOpen = wanted.index > (this.last?.index ?? -1) || (wanted.open ?? null) === this.last;
     if (isOpen && leader !== undefined && isDue) {
@@ -129,10 +137,8 @@ export class Verifier implements Part {
     }
     this.checks.onTurn();
     // A captured state keeps deleted data on the disk.
-    if (
-      this.#node.state.now - this.#node.state.graceMs >
-      (this.#reading?.askedAt ?? Infinity) + SILENT_TIMEOUTS * raft.electionTimeoutMs
-    )
+    const silentMs = this.#awakeMs - (this.#reading?.askedAt ?? Infinity);
+    if (silentMs > graceMs + SILENT_TIMEOUTS * raft.electionTimeoutMs)
       this.#reading?.giveUp("the leader has stopped asking");
   }
 
@@ -172,7 +178,7 @@ export class Verifier implements Part {
       reading?.giveUp("a later check has begun");
       reading = this.#reading = new Reading(request, clock, () => this.#node.applier.index);
     }
-    reading.askedAt = clock.now();
+    reading.askedAt = this.#awakeMs;
     reading.isAwaited = request.isAwaited === true;
     this.#report(reading);
   }

@@ -303,6 +303,31 @@ describe("a disk that has changed behind the back of its member", () => {
   });
 });
 
+test.each([1, 3])("a pause of all %i members makes none of them silent or slow", async (size) => {
+  const gate = Promise.withResolvers<void>();
+  const ledgers = await Ledgers.start({
+    size,
+    change: (machine) => ({
+      ...machine,
+      async *records() {
+        const records = machine.records?.() ?? [];
+        await gate.promise;
+        yield* records;
+      },
+    }),
+  });
+  const { clock } = ledgers.cluster;
+  const verified = (await ledgers.cluster.leader()).verify();
+  await clock.advance(500);
+
+  clock.leap(60_000);
+  await clock.advance(10);
+  gate.resolve();
+
+  const results = Object.values(resultsOf(await clock.settle(verified)));
+  expect(results).toEqual(Array.from({ length: size }, () => "equal"));
+});
+
 describe("a member counts as unchecked", () => {
   test("if it is absent, and two others are no majority if they differ", async () => {
     const ledgers = await start();
