@@ -3,7 +3,7 @@
  *
  * A read can fail in a branch that its query has not awaited yet. Node takes that for an unhandled rejection, which ends the process. The
  * promise of the branch is out of reach, and a listener for `unhandledRejection` does not help, because many services have one that exits.
- * So for a short time, a promise hook marks the promises of such a query as handled. It touches no promise of the service.
+ * So while the query can still throw that error, a promise hook marks its promises as handled. It touches no promise of the service.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -14,7 +14,6 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import { fittedCache } from "../../raft/util/platform.ts";
 import { LevelHost } from "../../tables/leveldb/level-host.ts";
 import { CallerQueries } from "../modules/member/caller-queries.ts";
-import { MAX_QUERY_MS } from "../modules/member/query-runner.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import type { MirrorLink, OwnQueries } from "../protocol/shared-memory.ts";
 
@@ -26,9 +25,17 @@ const { markPromiseAsHandled } = util as unknown as {
 /** The run of a query to which the current code belongs. */
 const runs = new AsyncLocalStorage<{ hasFailedRead: boolean }>();
 let isLostTurn = false;
-/** Runs for `MAX_QUERY_MS` after the last failed read, because a branch can await other things before it rethrows the error. */
-let afterFailure: NodeJS.Timeout | undefined;
 let removeHook: (() => void) | undefined;
+
+/**
+ * Has a token for each failed read whose error a branch may yet throw. A branch can await anything first, so only the garbage collector
+ * knows when that is over: when it has freed the error or the run.
+ */
+const failures = new Set<object>();
+const freed = new FinalizationRegistry<object>((token) => {
+  failures.delete(token);
+  updateHook();
+});
 
 /** Returns the host of the database for one start of the member, and a function that makes the queries on it. */
 export function queryHost(logger: Logger): {
@@ -47,13 +54,11 @@ function track<Value>(run: () => Value): Value {
 
 function survivable(error: Error): Error {
   const run = runs.getStore();
-  if (run !== undefined) run.hasFailedRead = true;
-  clearTimeout(afterFailure);
-  // oxlint-disable-next-line no-restricted-globals -- A timer of a `Clock` would keep the process alive.
-  afterFailure = setTimeout(() => {
-    afterFailure = undefined;
-    updateHook();
-  }, MAX_QUERY_MS).unref();
+  if (run === undefined) return error;
+  run.hasFailedRead = true;
+  const token = {};
+  failures.add(token);
+  for (const each of [error, run]) freed.register(each, token);
   updateHook();
   return error;
 }
@@ -65,7 +70,7 @@ function onLostTurn(isRunning: boolean): void {
 
 /** The hook slows down each promise of the thread, so it exists only while it is needed. */
 function updateHook(): void {
-  if (isLostTurn || afterFailure !== undefined) {
+  if (isLostTurn || failures.size > 0) {
     removeHook ??= v8.promiseHooks.onSettled(onSettled) as () => void;
   } else {
     removeHook?.();

@@ -87,6 +87,18 @@ export function libraryIn(place: string) {
         await second;
         return place;
       },
+      /** Leaves a branch behind that throws the error of a read when `limiter.onTaken` has resolved. */
+      async forgetful({ books }) {
+        if (place !== "caller") return { place };
+        const branch = async (): Promise<void> => {
+          const error = await books.range({ limit: 0 }).catch((cause: unknown) => cause);
+          await limiter.onTaken();
+          throw new Error("cannot list the books", { cause: error });
+        };
+        void branch();
+        await books.range();
+        return { place };
+      },
       /** Meets an invalid row, and then reads 50 MB in the caller. */
       greedy({ books }) {
         books.get("bad");

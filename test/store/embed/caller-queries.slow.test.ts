@@ -4,7 +4,8 @@ import { once } from "node:events";
 import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { inspect } from "node:util";
-import { expect, onTestFinished, test } from "vitest";
+import v8 from "node:v8";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { connect, type Client, type EmbedOptions } from "../../../src/index.ts";
 import { codeOf } from "../../../src/raft/errors.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
@@ -15,6 +16,7 @@ import { ReadTimer } from "../../../src/store/modules/member/views.ts";
 import { LONG_TIMEOUT_MS, temporaryFolder } from "../../tools/cli/support.ts";
 import { block, greed, library, libraryIn, limiter, tenant } from "./books.ts";
 import { ask, Lines, nextThread, start, threeMembers } from "./members.ts";
+import { collectGarbage } from "../../support/garbage.ts";
 import { makeLeader } from "../../support/leadership.ts";
 
 const mine = libraryIn("caller");
@@ -167,6 +169,40 @@ test("an error of a table does not end the service if the query has not awaited 
   await setImmediate();
 
   expect(fatal).toEqual([]);
+});
+
+/** Returns the promise hooks that are installed from now on, without those that were removed again. */
+function promiseHooks(): ReadonlySet<unknown> {
+  const [hooks, install] = [new Set(), v8.promiseHooks.onSettled.bind(v8.promiseHooks)];
+  const spy = vi.spyOn(v8.promiseHooks, "onSettled").mockImplementation((hook) => {
+    const remove = install(hook);
+    hooks.add(hook);
+    return () => (hooks.delete(hook), remove());
+  });
+  onTestFinished(() => spy.mockRestore());
+  return hooks;
+}
+
+test("the error of a read stays hidden while a branch can throw it, and costs nothing afterwards", async () => {
+  // Ends the hook that the errors of earlier tests need.
+  collectGarbage();
+  const db = await open();
+  await inCaller(db.use(mine).total);
+  const [fatal, gate, hooks] = [fatalErrors(), Promise.withResolvers<void>(), promiseHooks()];
+  limiter.onTaken = () => gate.promise;
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"], shouldAdvanceTime: true });
+  onTestFinished(() => void vi.useRealTimers());
+
+  await inCaller(db.use(mine).forgetful);
+  expect(hooks.size).toBe(1);
+  vi.advanceTimersByTime(60_000);
+  collectGarbage();
+  await setImmediate();
+  gate.resolve();
+  await setImmediate();
+
+  expect(fatal).toEqual([]);
+  await expect.poll(() => (collectGarbage(), hooks.size)).toBe(0);
 });
 
 test("a query whose result the caller drops reads a limited amount, and logs no bug there", async () => {
