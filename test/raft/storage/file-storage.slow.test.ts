@@ -37,6 +37,7 @@ import { seed } from "../../support/seed.ts";
 
 const SEGMENT_BYTES = 64 * 1024;
 const MIB = 2 ** 20;
+const SOON = { timeout: 5000 };
 
 let folder: string;
 let opened: { close(): Promise<void> }[];
@@ -333,6 +334,66 @@ describe("the disk space of a storage", () => {
     for (const name of await segments())
       expect((await stat(join(folder, "log", name))).size).toBe(2 * SEGMENT_BYTES);
     expect((await create().open(identity)).state.lastIndex).toBe(last);
+  });
+
+  describe("the files of compacted segments", () => {
+    const spares = async () =>
+      (await readdir(join(folder, "log"))).filter((name) => /^segment.*new$/.test(name));
+
+    /** Opens a log. Returns a function that fills so many segments, and then compacts all of them. */
+    async function cycling(storage: Storage): Promise<(count: number) => Promise<void>> {
+      let [last, sequence] = [0, 0];
+      await storage.open(identity);
+      return async (count) => {
+        for (let n = 0; n < count; n += 1) {
+          const entries = commands((last += 1), last, 1, "x".repeat(40_000));
+          await storage.write(write((sequence += 1), { entries }));
+        }
+        const snapshot = snapshotAt(last, 1);
+        await storage.write(write((sequence += 1), { snapshot, compactTo: snapshot.lastIncluded }));
+        await storage.write(write((sequence += 1), {}));
+      };
+    }
+
+    test("are enough for a log that grows as before", async () => {
+      const cycle = await cycling(create());
+      for (const count of [7, 7]) await cycle(count);
+      await expect.poll(spares, SOON).toHaveLength(6);
+      const creating = vi.spyOn(FileFolder.prototype, "create");
+      onTestFinished(() => creating.mockRestore());
+
+      for (const count of [7, 7, 7]) await cycle(count);
+
+      expect(creating.mock.calls.filter(([name]) => name.includes("segment"))).toEqual([]);
+    });
+
+    test("are at most eight, may be deleted by hand, and go at the end", async () => {
+      const storage = create();
+      const cycle = await cycling(storage);
+      await cycle(20);
+      // The log itself has its last segment and the prepared one.
+      await expect.poll(segments, SOON).toHaveLength(2 + 8);
+      for (const name of await spares()) await rm(join(folder, "log", name), { force: true });
+
+      await cycle(5);
+      await storage.close();
+
+      expect(await spares()).toEqual([]);
+      expect((await create().open(identity)).state.lastIndex).toBe(25);
+    });
+
+    test("go when space becomes short, also if nothing is written", async () => {
+      const options = { segmentBytes: SEGMENT_BYTES, quotaBytes: 8 * MIB, reserveBytes: MIB };
+      const storage = fileStorage(folder, options);
+      opened.push(storage);
+      const cycle = await cycling(storage);
+      await cycle(7);
+      await expect.poll(spares).toHaveLength(6);
+
+      await writeFile(join(folder, "other"), Buffer.alloc(5 * MIB));
+
+      await expect.poll(spares).toHaveLength(1);
+    });
   });
 
   test("rules 3 and 72: a write to a full disk fails with its cause, and acknowledged entries are kept", async (context) => {

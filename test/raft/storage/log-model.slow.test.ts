@@ -76,6 +76,8 @@ async function closedLog(segmentBytes: number, cycles: number) {
   await world.open();
   for (let cycle = 0; cycle < cycles; cycle += 1)
     for (const step of CYCLE) await perform(world, step);
+  // Entries that are not compacted keep a further segment.
+  for (const step of CYCLE.slice(0, 2)) await perform(world, step);
   await world.reopen();
   await world.storage.close();
   const segments = [...world.disk.files.keys()]

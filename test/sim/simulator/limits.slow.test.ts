@@ -57,7 +57,7 @@ const OTHERS = {
     jobs:REASON_LENGTH,STACK_LENGTH,FAILURES journals:ERROR_TEXT runner:LARGE_RESULT recent-failures:LENGTH coordinator:FAILURES responses:REFUSAL_LENGTH logging:REPETITIONS,LINES,SUBJECTS
     rules:PROBLEM_LENGTH schemas:ISSUES,NAMED_ISSUES,TEXT_LENGTH verification:PARTS warnings:QUEUES,CONCERNS,LOSSES`,
   "is small already": `
-    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS command-queue:SMALL_PER_LARGE connection:TIMEOUT_FACTOR repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
+    blocks:BLOCK_HEADER_BYTES bytes:COPIED_CHARACTERS checks:RESTARTS segments:SPARES command-queue:SMALL_PER_LARGE connection:TIMEOUT_FACTOR repair:PAUSE endpoints:BRIEF_MOVES,SLOWNESS
     healing:LAG health:BROKEN_TRANSFERS large-results:SMALL_BYTES locks:ATTEMPTS module-calls:REPEATED_LENGTH
     memory:PAGE_RECORDS records:BLOCK_RECORDS requests:PART_BYTES retries-and-rates:FAILURES
     role:BACKOFF segments:PAGE_BYTES session:DOUBLINGS incoming:REQUESTS_OF_REPAIR next-leader:ATTEMPTS poison-jobs:SHARED_LOSSES text:SHORT

@@ -39,12 +39,19 @@ export interface SnapshotSizes {
   readonly others: number;
 }
 
+/** The open log, as far as the meter needs it. */
+interface MeasuredLog {
+  readonly sizes: () => SnapshotSizes;
+  /** Called after each measurement that has found little room. */
+  readonly onShort: () => void;
+}
+
 export class DiskMeter {
   /** The last measurement. `undefined` if none has succeeded. */
   usage: DiskUsage | undefined;
   /** The size for new segments. It shrinks with the space, because a log has at least three of them. */
   segmentBytes: number;
-  #snapshotSizes: () => SnapshotSizes = () => ({ current: 0, others: 0 });
+  #log: MeasuredLog = { sizes: () => ({ current: 0, others: 0 }), onShort: () => undefined };
   readonly #member: string;
   readonly #folder: LogFolder;
   readonly #gauge: DiskGauge;
@@ -75,8 +82,8 @@ export class DiskMeter {
   }
 
   /** Measures regularly from now on. */
-  async start(snapshotSizes: () => SnapshotSizes): Promise<void> {
-    this.#snapshotSizes = snapshotSizes;
+  async start(log: MeasuredLog): Promise<void> {
+    this.#log = log;
     this.#counted.expiresAt = 0;
     await this.#measure().catch(() => undefined);
     this.#run();
@@ -130,7 +137,7 @@ export class DiskMeter {
       return await this.#measure();
     }
     const { usedBytes, passingBytes } = this.#counted;
-    const { current, others } = this.#snapshotSizes();
+    const { current, others } = this.#log.sizes();
     // The next snapshot is written before the current one is removed.
     const neededBytes = Math.max(reserveBytes, current + reserveBytes / 2);
     const aboveReserve = freeBytes + this.#ballastBytes + others - neededBytes;
@@ -138,6 +145,7 @@ export class DiskMeter {
       Math.min(aboveReserve, quotaBytes - usedBytes + passingBytes),
     );
     this.usage = { usedBytes, freeBytes, reserveBytes, availableBytes };
+    if (this.isNear) this.#log.onShort();
     this.#untilNext = Math.min(this.#untilNext, this.#stepBytes);
     // A power of two, so that the size seldom changes, and files can be reused.
     const fitting = 2 ** Math.floor(Math.log2(Math.min(freeBytes, capacity) / 32));
@@ -155,10 +163,10 @@ export class DiskMeter {
   async #count(freeBytes: number): Promise<void> {
     this.#untilNext = this.#stepBytes;
     const startedAt = systemClock.now();
-    const before = this.#snapshotSizes().others;
+    const before = this.#log.sizes().others;
     const usedBytes = await this.#gauge.usedBytes();
     const stateBytes = usedBytes - (await this.#gauge.sizeOf("log"));
-    const passingBytes = this.#ballastBytes + Math.max(before, this.#snapshotSizes().others);
+    const passingBytes = this.#ballastBytes + Math.max(before, this.#log.sizes().others);
     const now = systemClock.now();
     const ageMs = Math.min(COUNT_INTERVAL_MS, this.isNear ? 20 * (now - startedAt) : Infinity);
     this.#counted = { usedBytes, stateBytes, passingBytes, freeBytes, expiresAt: now + ageMs };

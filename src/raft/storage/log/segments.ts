@@ -1,9 +1,10 @@
 /**
  * The segments of a log, oldest first. Records are written to the last one, while the next one is prepared. The file of a
- * segment whose entries are all compacted is reused for a later segment: a file that has been written before is synced much
- * faster than one that grows.
+ * segment whose entries are all compacted becomes a *spare* for a later segment. A file that has been written before is synced
+ * much faster than one that grows, and filling a new one with zeros would write each byte of the log twice.
  */
 
+import { codeOf } from "../../errors.ts";
 import { decodeHeader, encodeHeader, HEADER_BYTES, seal, seedOf, VERSION } from "./format.ts";
 import type { SegmentHeader } from "./format.ts";
 import { publish, UNFINISHED, withFile, type LogFile, type LogFolder } from "./folder.ts";
@@ -11,6 +12,8 @@ import { publish, UNFINISHED, withFile, type LogFile, type LogFolder } from "./f
 const NAME = /^log\/segment-[0-9a-f]{14}$/;
 /** If a record is too large for a normal segment, the size of its segment is rounded up to a multiple of this many bytes. */
 const PAGE_BYTES = 4096;
+/** Enough for the segments that one compaction retires with the default `snapshot` policy. */
+const MAX_SPARES = 8;
 
 export interface Segment {
   readonly number: number;
@@ -31,6 +34,8 @@ export interface Segment {
 export interface SegmentSettings {
   /** Returns the size for a new segment. A segment is made larger if a record would not fit. */
   readonly segmentBytes: () => number;
+  /** Returns whether the disk has so little room that one spare must do. */
+  readonly isShort: () => boolean;
   /** Identifies the log in the header of each segment. */
   readonly log: Omit<SegmentHeader, "number">;
 }
@@ -40,8 +45,8 @@ export class Segments {
   readonly #settings: SegmentSettings;
   readonly #list: Segment[];
   #prepared: Promise<Segment> | undefined;
-  /** The most recently retired segment. Its file is reused for the next segment. */
-  #retired: Segment | undefined;
+  /** Retired segments. Their files count as unfinished, so the next start removes them. */
+  readonly #spares: Segment[] = [];
   /** The file of the current segment. All others are only open during a read, because a long log has many. */
   #file: LogFile | undefined;
   /** The chain of file operations, which run one after the other. After one operation has failed, no later operation runs. */
@@ -110,16 +115,26 @@ export class Segments {
     this.#prepared ??= this.#make(this.#settings.segmentBytes());
   }
 
-  /** Removes the segments that end before `address`, unless they are being read. The file of the last removed segment is kept for reuse. */
+  /** Retires the segments that end before `address`, unless they are being read. */
   retire(address: number): void {
     for (;;) {
       const [first, next] = this.#list;
       if (next === undefined || next.base > address || first?.readers !== 0) return;
       this.#list.shift();
-      const former = this.#retired;
-      this.#retired = first;
-      if (former !== undefined) void this.later(() => this.#remove(former));
+      this.#spares.push(first);
+      void this.later(async () => {
+        await this.#moveIfThere(nameOf(first.number), unfinished(first));
+        // A later segment must not disappear before an earlier one. And after a crash, the file must not have its former name and a new header.
+        await this.#folder.sync();
+      });
+      this.trim();
     }
+  }
+
+  /** Removes the spares beyond `count`. */
+  trim(count: number = this.#settings.isShort() ? 1 : MAX_SPARES): void {
+    for (const spare of this.#spares.splice(count))
+      void this.later(() => this.#folder.remove(unfinished(spare)));
   }
 
   /** Runs a file operation after all earlier operations. If any operation fails, the next call of `advance` rejects. */
@@ -130,8 +145,9 @@ export class Segments {
     return step;
   }
 
-  /** Waits for changes in progress and closes the current file. */
+  /** Removes the spares, waits for changes in progress and closes the current file. */
   async close(): Promise<void> {
+    this.trim(0);
     await this.#steps.catch(() => undefined);
     await this.#file?.close();
   }
@@ -140,18 +156,12 @@ export class Segments {
     const { current } = this;
     const number = (current?.number ?? 0) + 1;
     const base = current === undefined ? 0 : current.base + current.size;
-    const retired = this.#retired;
-    this.#retired = undefined;
+    if (this.#spares.some((spare) => spare.size !== size)) this.trim(0);
+    const spare = this.#spares.pop();
     return this.later(async () => {
-      const name = nameOf(number);
-      if (retired?.size === size) {
-        await this.#folder.rename(nameOf(retired.number), `${name}${UNFINISHED}`);
-        // After a crash, the file must not have its former name and a new header.
-        await this.#folder.sync();
-      } else {
-        if (retired !== undefined) await this.#remove(retired);
-        await this.#folder.create(`${name}${UNFINISHED}`, size);
-      }
+      const [name, path] = [nameOf(number), unfinished({ number })];
+      const isReused = spare !== undefined && (await this.#moveIfThere(unfinished(spare), path));
+      if (!isReused) await this.#folder.create(path, size);
       const header = encodeHeader({ ...this.#settings.log, number });
       await publish(this.#folder, name, header);
       const seed = seedOf(header);
@@ -159,11 +169,20 @@ export class Segments {
     });
   }
 
-  async #remove({ number }: Segment): Promise<void> {
-    await this.#folder.remove(nameOf(number));
-    // A later segment must not disappear before an earlier one.
-    await this.#folder.sync();
+  /** Renames a file that the log does not need. Returns `false` if someone has deleted it. */
+  async #moveIfThere(from: string, to: string): Promise<boolean> {
+    try {
+      await this.#folder.rename(from, to);
+      return true;
+    } catch (error) {
+      if (codeOf(error) === "ENOENT") return false;
+      throw error;
+    }
   }
+}
+
+function unfinished({ number }: Pick<Segment, "number">): string {
+  return nameOf(number) + UNFINISHED;
 }
 
 /**

@@ -149,7 +149,9 @@ export class LogStorage implements Storage {
     const { storageId } = guard;
     const { clusterName, name, stateMachine } = identity;
     const segmentBytes = (): number => (this.#meter ?? this.#settings).segmentBytes;
-    const settings = { segmentBytes, log: { clusterName, name, storageId, stateMachine } };
+    const isShort = (): boolean => this.#meter?.isNear === true;
+    const header = { clusterName, name, storageId, stateMachine };
+    const settings = { segmentBytes, isShort, log: header };
     const segments = new Segments(folder, settings, log.segments);
     const later = segments.later.bind(segments);
     const snapshots = new Snapshots({ folder, storageId, later });
@@ -164,7 +166,8 @@ export class LogStorage implements Storage {
     // So does a log of an earlier version: the record begins a segment, which makes the former build refuse the folder.
     if (segments.current?.version !== VERSION) await writer.add({});
     await guard.save(writer.number);
-    if (this.#meter !== undefined) await this.#meter.start(() => snapshots.sizes);
+    if (this.#meter !== undefined)
+      await this.#meter.start({ sizes: () => snapshots.sizes, onShort: () => segments.trim() });
     const stored = await state.storedState((range) => readEntries(segments, state, range));
     return { state: stored, storageId, bootstrap: state.bootstrap };
   }
