@@ -247,11 +247,11 @@ export class Bootstrapper implements Part {
     const names = membersOf(configurationOf(state)).map(({ id }) => nameOf(id));
     const missing = names.filter((name) => !addresses.has(name)).join(", ");
     if (missing !== "")
-      logger.warn(`the option members lacks ${missing}: add all members of the cluster`);
+      logger.warn(`the option peers or members lacks ${missing}: add all members of the cluster`);
     const others = [...addresses.keys()].filter((name) => !names.includes(name)).join(", ");
     if (others === "") return;
     logger.warn(
-      `the option members has ${others}, but the cluster in this member's storage consists of ${names.join(", ")}: ` +
+      `the option peers or members has ${others}, but the cluster in this member's storage consists of ${names.join(", ")}: ` +
         `add ${others} to it, or correct the option or the storage`,
     );
   }

@@ -252,7 +252,8 @@ function nextVersionOf(all: readonly Reporter[], version: number, leader: NodeId
   if (model === undefined) return undefined;
   const reasons = all.flatMap((member) => {
     const { name, formatVersion = 0, failedUpgrade, next } = member;
-    if (isSilent(member)) return `${name} (no response: start it, or remove it if it is lost)`;
+    if (isSilent(member))
+      return `${name} (no response: wait if it is restarting, or start it, and remove it only if it is lost)`;
     if (formatVersion < version) return `${name} (older code, or maxVersion)`;
     if (failedUpgrade !== undefined) return `${name} (upgrade has thrown ${failedUpgrade})`;
     const isComparable = next?.version === version && model.next?.version === version;

@@ -300,10 +300,10 @@ test("a member warns if its list lacks members of the cluster or has others", as
   await cluster.clock.advance(1);
 
   const log = cluster.log.join("\n");
-  expect(log).toContain("the option members lacks n2, n3");
+  expect(log).toContain("the option peers or members lacks n2, n3");
   // The data folder may be that of another cluster.
   expect(log).toContain(
-    "the option members has n4, but the cluster in this member's storage consists of n1, n2, n3: add n4 to it, or correct the option or the storage",
+    "the option peers or members has n4, but the cluster in this member's storage consists of n1, n2, n3: add n4 to it, or correct the option or the storage",
   );
   await cluster.agreement();
   await cluster.stop();

@@ -192,7 +192,7 @@ test("quorate status exits with 1 while a switch waits for a dead member, and wi
   await all[2]?.close();
 
   await logger.shows(
-    /version 2 waits for n3 \(no response: start it, or remove it if it is lost\)/,
+    /version 2 waits for n3 \(no response: wait if it is restarting, or start it, and remove it only if it is lost\)/,
   );
   await shows(1, "version 2 waits for n3 (no response");
   await expect

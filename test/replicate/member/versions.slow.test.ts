@@ -57,7 +57,9 @@ test("a dead member delays the switch until it is removed, and a new one needs n
   await lead(1);
   await at(3).kill();
   await clock.advance(2000);
-  expect(waitingFor(1)).toContain("n3 (no response: start it, or remove it if it is lost)");
+  expect(waitingFor(1)).toContain(
+    "n3 (no response: wait if it is restarting, or start it, and remove it only if it is lost)",
+  );
 
   await settle(at(1).node.changeMembers({ remove: ["n3"] }));
   await settle(at(2).waitForVersion(2));
