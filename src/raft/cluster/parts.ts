@@ -32,6 +32,8 @@ export class Parts {
   readonly #id: string;
   /** The parts in the order of their turns. */
   readonly #all: readonly Part[];
+  /** The same parts by their moments, so that a turn visits each of them once. */
+  readonly #byMoment: Partial<Record<Moment | "never", readonly Part[]>>;
   /** The parts that can keep the member from serving. They are listed apart, because each client call checks them. */
   readonly #waiting: readonly Part[];
   readonly #handlers: Partial<Handlers>;
@@ -66,6 +68,7 @@ export class Parts {
       damage,
       verifier,
     ];
+    this.#byMoment = Object.groupBy(this.#all, ({ moment }) => moment ?? "never");
     this.#waiting = this.#all.filter((part) => "waitingFor" in part);
     this.#handlers = {
       ...clocks.messages,
@@ -93,7 +96,7 @@ export class Parts {
   }
 
   onTurn(moment: Moment): void {
-    for (const part of this.#all) if (part.moment === moment) part.onTurn?.();
+    for (const part of this.#byMoment[moment] ?? []) part.onTurn?.();
   }
 
   onPeer(peer: PeerIdentity): void {

@@ -365,8 +365,9 @@ function checkParsed(payload: Uint8Array): Uint8Array {
   if (isBatch && (payload.length > BATCH.bytes || count > BATCH.commands))
     throw new RangeError(`a batch has at most ${BATCH.commands} commands and ${BATCH.bytes} bytes`);
   if (!isBatch && count > 1) throw new RangeError(NOT_JSON);
-  const text = payload.length > MAX_DIGITS ? bufferOf(payload).toString() : "";
   // `commandFrom` throws for a `bigint` with too many digits. Its tag can also be written with \u escapes.
+  const bytes = payload.length > MAX_DIGITS ? bufferOf(payload) : undefined;
+  const text = bytes?.includes("$bigint") || bytes?.includes("\\u00") ? bytes.toString() : "";
   if (/\$bigint|\\u00[2-7]/.test(text))
     for (const line of isBatch ? text.split(MARK.parsed) : [text]) commandFrom(line, "new");
   return payload;
@@ -379,7 +380,9 @@ export function writesIn(payload: Uint8Array): number {
 
 function countOf(payload: Uint8Array): number {
   const mark = MARK.parsed.charCodeAt(0);
+  // The search of a `Buffer` is many times faster than that of a `Uint8Array`.
+  const bytes = bufferOf(payload);
   let count = 0;
-  for (let at = payload.indexOf(mark); at >= 0; at = payload.indexOf(mark, at + 1)) count += 1;
+  for (let at = bytes.indexOf(mark); at >= 0; at = bytes.indexOf(mark, at + 1)) count += 1;
   return count;
 }

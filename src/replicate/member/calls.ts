@@ -303,7 +303,7 @@ function batcherOf(sender: string): Batcher<string> {
   let last: { result?: unknown; lines: string[] } = { lines: [] };
   return {
     join: (commands) =>
-      Buffer.from(MARK.batch + sender + commands.map((each) => each ?? MARK.parsed).join("")),
+      Buffer.from([MARK.batch + sender, ...commands.map((each) => each ?? MARK.parsed)].join("")),
     resultAt(result, position) {
       if (last.result !== result) last = { result, lines: textOf(result).split("\n") };
       return [last.lines[position]];
