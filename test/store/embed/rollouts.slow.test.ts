@@ -3,6 +3,8 @@
 import { expect, test } from "vitest";
 import { z } from "zod";
 import { defineModule, table, workflow, type Embedded, type Module } from "../../../src/index.ts";
+import { temporaryFolder } from "../../tools/cli/support.ts";
+import { block } from "./books.ts";
 import { Lines, start, threeMembers } from "./members.ts";
 
 type User = { email: string };
@@ -30,6 +32,28 @@ async function service(...more: Module[]) {
   const [first] = await Promise.all([deploy(1, old, ...more), deploy(2, old), deploy(3, old)]);
   return { first, launch, deploy, logger, all, optionsOf };
 }
+
+test("a call without a time limit of its own waits until its member has checked the rows", async () => {
+  const data = await temporaryFolder();
+  const first = await start({ data, modules: [old] });
+  const users = first.table(old, "users");
+  await Promise.all(Array.from({ length: 300 }, (_, n) => users.put(`${n}`, { email: "a" })));
+  await first.close();
+  let isSlow = true;
+  const slow = z.object({ email: z.string() }).refine(() => (block(isSlow ? 20 : 0), true));
+  const modules = [defineModule("shop", { version: 2, tables: { users: table(slow) } })];
+  const logger = new Lines();
+  const db = await start({ data, modules, logger, timeoutMs: 4000 });
+  await logger.shows(/leader in term/);
+
+  const patient = db.put("key", 1);
+  const limited = db.put("key", 2, { timeoutMs: 4500 });
+
+  await expect(limited).rejects.toThrow("the member is not ready after 4500 ms");
+  isSlow = false;
+  await patient;
+  expect(await db.get("key")).toMatchObject({ value: 1 });
+});
 
 test("a duplicate next to the canary holds the next instance, which takes no part in the service", async () => {
   const { first, launch, deploy, logger } = await service();
