@@ -60,6 +60,7 @@ interface Check {
   readonly findings: Map<NodeId, Finding>;
   /** The members that have no result yet. */
   readonly working: Map<NodeId, { heardAt: number; progress: number; progressAt: number }>;
+  /** A time of the clock, because the other members go on during a pause of the leader. */
   askedAt: number;
   majorityAt: number | undefined;
 }
@@ -181,12 +182,12 @@ export class Checks {
     }
     this.#check = check;
     // Asks at once, before any message tells a member that later entries are committed.
-    this.#ask(check, now);
+    this.#ask(check);
   }
 
-  #ask(check: Check, now: number): void {
+  #ask(check: Check): void {
     const from = this.#settings.raft.id;
-    check.askedAt = now;
+    check.askedAt = this.#host.state.now;
     // A caller that waits for the next check must also wait for this one.
     const isAwaited = this.#callers.length + this.#nextCallers.length > 0;
     const haste = isAwaited && { isAwaited };
@@ -197,7 +198,7 @@ export class Checks {
   #continue(check: Check): void {
     const now = this.#host.awakeMs();
     const configuration = configurationOf(this.#host.state);
-    if (now >= check.askedAt + this.#timeOf(1)) {
+    if (this.#host.state.now >= check.askedAt + this.#timeOf(1)) {
       const isDone = (id: NodeId): boolean => typeof check.findings.get(id) === "object";
       if (hasQuorum(configuration, isDone)) check.majorityAt ??= now;
       const stuckMs = this.#timeOf(STUCK_TIMEOUTS);
@@ -210,7 +211,7 @@ export class Checks {
         else if (now > Math.min(progressAt + stuckMs, check.startedAt + allowedMs))
           settle(check, id, "it is too slow");
       }
-      this.#ask(check, now);
+      this.#ask(check);
     }
     if (check.working.size > 0 || check !== this.#check) return;
     const time = Math.max(0, Math.floor(this.#settings.clock.wallTime()));

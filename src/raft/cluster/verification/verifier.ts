@@ -126,7 +126,7 @@ export class Verifier implements Part {
   onTurn(): void {
     const { raft } = this.#settings;
     const [wanted, { leader, currentTerm, now, graceMs }] = [this.#wanted, this.#node.state];
-    // A member that runs has a turn within two election timeouts.
+    // A longer gap is a pause, unless this member has lost its leader.
     this.#awakeMs += Math.min(now - this.#turnAt, 2 * raft.electionTimeoutMs);
     this.#turnAt = now;
     const isDue = now >= wanted.askedAt + raft.electionTimeoutMs;
