@@ -3,7 +3,8 @@
  *
  * A read can fail in a branch that its query has not awaited yet. Node takes that for an unhandled rejection, which ends the process. The
  * promise of the branch is out of reach, and a listener for `unhandledRejection` does not help, because many services have one that exits.
- * So while the query can still throw that error, a promise hook marks its promises as handled. It touches no promise of the service.
+ * So while the query can still throw that error, a promise hook marks its promises as handled. It touches only the promises
+ * that stem from that query.
  */
 
 import { AsyncLocalStorage } from "node:async_hooks";
@@ -14,6 +15,7 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import { fittedCache } from "../../raft/util/platform.ts";
 import { LevelHost } from "../../tables/leveldb/level-host.ts";
 import { CallerQueries } from "../modules/member/caller-queries.ts";
+import { MAX_QUERY_MS } from "../modules/member/query-runner.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
 import type { MirrorLink, OwnQueries } from "../protocol/shared-memory.ts";
 
@@ -25,6 +27,8 @@ const { markPromiseAsHandled } = util as unknown as {
 /** The run of a query to which the current code belongs. */
 const runs = new AsyncLocalStorage<{ hasFailedRead: boolean }>();
 let isLostTurn = false;
+/** Runs for `MAX_QUERY_MS` after the last failed read, because a branch can drop the error and throw one in its own words. */
+let afterFailure: NodeJS.Timeout | undefined;
 let removeHook: (() => void) | undefined;
 
 /**
@@ -59,6 +63,12 @@ function survivable(error: Error): Error {
   const token = {};
   failures.add(token);
   for (const each of [error, run]) freed.register(each, token);
+  clearTimeout(afterFailure);
+  // oxlint-disable-next-line no-restricted-globals -- A timer of a `Clock` would keep the process alive.
+  afterFailure = setTimeout(() => {
+    afterFailure = undefined;
+    updateHook();
+  }, MAX_QUERY_MS).unref();
   updateHook();
   return error;
 }
@@ -70,7 +80,7 @@ function onLostTurn(isRunning: boolean): void {
 
 /** The hook slows down each promise of the thread, so it exists only while it is needed. */
 function updateHook(): void {
-  if (isLostTurn || failures.size > 0) {
+  if (isLostTurn || afterFailure !== undefined || failures.size > 0) {
     removeHook ??= v8.promiseHooks.onSettled(onSettled) as () => void;
   } else {
     removeHook?.();

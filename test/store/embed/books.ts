@@ -99,6 +99,18 @@ export function libraryIn(place: string) {
         await books.range();
         return { place };
       },
+      /** Like `forgetful`, but the branch keeps only the text of the error. */
+      async rewording({ books }) {
+        if (place !== "caller") return { place };
+        const branch = async (): Promise<void> => {
+          const text = await books.range({ limit: 0 }).then(String, String);
+          await limiter.onTaken();
+          throw new Error(`cannot list the books: ${text}`);
+        };
+        void branch();
+        await books.range();
+        return { place };
+      },
       /** Meets an invalid row, and then reads 50 MB in the caller. */
       greedy({ books }) {
         books.get("bad");

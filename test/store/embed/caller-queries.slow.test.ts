@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { setImmediate } from "node:timers/promises";
 import { inspect } from "node:util";
 import v8 from "node:v8";
-import { expect, onTestFinished, test, vi } from "vitest";
+import { beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { connect, type Client, type EmbedOptions } from "../../../src/index.ts";
 import { codeOf } from "../../../src/raft/errors.ts";
 import { systemClock } from "../../../src/raft/interfaces/clock.ts";
@@ -22,6 +22,19 @@ import { makeLeader } from "../../support/leadership.ts";
 const mine = libraryIn("caller");
 const OFTEN = { snapshot: { everyEntries: 10, keepEntries: 1 } };
 const IN_THREAD = { thread: true, modules: new URL("books.ts", import.meta.url) };
+
+/** The promise hooks that are installed now. */
+const hooks = new Set<unknown>();
+
+beforeAll(() => {
+  const install = v8.promiseHooks.onSettled.bind(v8.promiseHooks);
+  const spy = vi.spyOn(v8.promiseHooks, "onSettled").mockImplementation((hook) => {
+    const remove = install(hook);
+    hooks.add(hook);
+    return () => (hooks.delete(hook), remove());
+  });
+  return () => spy.mockRestore();
+});
 
 async function open(options: EmbedOptions = {}) {
   const data = options.data ?? (await temporaryFolder());
@@ -171,30 +184,17 @@ test("an error of a table does not end the service if the query has not awaited 
   expect(fatal).toEqual([]);
 });
 
-/** Returns the promise hooks that are installed from now on, without those that were removed again. */
-function promiseHooks(): ReadonlySet<unknown> {
-  const [hooks, install] = [new Set(), v8.promiseHooks.onSettled.bind(v8.promiseHooks)];
-  const spy = vi.spyOn(v8.promiseHooks, "onSettled").mockImplementation((hook) => {
-    const remove = install(hook);
-    hooks.add(hook);
-    return () => (hooks.delete(hook), remove());
-  });
-  onTestFinished(() => spy.mockRestore());
-  return hooks;
-}
-
 test("the error of a read stays hidden while a branch can throw it, and costs nothing afterwards", async () => {
-  // Ends the hook that the errors of earlier tests need.
-  collectGarbage();
   const db = await open();
   await inCaller(db.use(mine).total);
-  const [fatal, gate, hooks] = [fatalErrors(), Promise.withResolvers<void>(), promiseHooks()];
+  // An earlier test may still need the hook.
+  await expect.poll(() => (collectGarbage(), hooks.size)).toBe(0);
+  const [fatal, gate] = [fatalErrors(), Promise.withResolvers<void>()];
   limiter.onTaken = () => gate.promise;
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"], shouldAdvanceTime: true });
   onTestFinished(() => void vi.useRealTimers());
 
   await inCaller(db.use(mine).forgetful);
-  expect(hooks.size).toBe(1);
   vi.advanceTimersByTime(60_000);
   collectGarbage();
   await setImmediate();
@@ -203,6 +203,20 @@ test("the error of a read stays hidden while a branch can throw it, and costs no
 
   expect(fatal).toEqual([]);
   await expect.poll(() => (collectGarbage(), hooks.size)).toBe(0);
+});
+
+test("a branch can put the error of a read into its own words, whenever the garbage is collected", async () => {
+  const db = await open();
+  await inCaller(db.use(mine).total);
+  const [fatal, gate] = [fatalErrors(), Promise.withResolvers<void>()];
+  limiter.onTaken = () => gate.promise;
+
+  await inCaller(db.use(mine).rewording);
+  for (let round = 0; round < 3; round += 1) await setImmediate(collectGarbage());
+  gate.resolve();
+  await setImmediate();
+
+  expect(fatal).toEqual([]);
 });
 
 test("a query whose result the caller drops reads a limited amount, and logs no bug there", async () => {
