@@ -62,6 +62,24 @@ async function segments(): Promise<readonly string[]> {
   return (await readdir(join(folder, "log"))).filter((name) => name.startsWith("segment-"));
 }
 
+const spares = async () =>
+  (await readdir(join(folder, "log"))).filter((name) => /^segment.*new$/.test(name));
+
+/** Opens a log. Returns a function that fills so many segments, and then compacts all of them. */
+async function cycling(storage: Storage): Promise<(count: number) => Promise<void>> {
+  let [last, sequence] = [0, 0];
+  await storage.open(identity);
+  return async (count) => {
+    for (let n = 0; n < count; n += 1) {
+      const entries = commands((last += 1), last, 1, "x".repeat(40_000));
+      await storage.write(write((sequence += 1), { entries }));
+    }
+    const snapshot = snapshotAt(last, 1);
+    await storage.write(write((sequence += 1), { snapshot, compactTo: snapshot.lastIncluded }));
+    await storage.write(write((sequence += 1), {}));
+  };
+}
+
 test.each([0, 65_535, 2 ** 30 + 1, 65_536.5, NaN, "16 MiB"])(
   "fileStorage rejects segmentBytes: %s",
   (segmentBytes) => {
@@ -337,24 +355,6 @@ describe("the disk space of a storage", () => {
   });
 
   describe("the files of compacted segments", () => {
-    const spares = async () =>
-      (await readdir(join(folder, "log"))).filter((name) => /^segment.*new$/.test(name));
-
-    /** Opens a log. Returns a function that fills so many segments, and then compacts all of them. */
-    async function cycling(storage: Storage): Promise<(count: number) => Promise<void>> {
-      let [last, sequence] = [0, 0];
-      await storage.open(identity);
-      return async (count) => {
-        for (let n = 0; n < count; n += 1) {
-          const entries = commands((last += 1), last, 1, "x".repeat(40_000));
-          await storage.write(write((sequence += 1), { entries }));
-        }
-        const snapshot = snapshotAt(last, 1);
-        await storage.write(write((sequence += 1), { snapshot, compactTo: snapshot.lastIncluded }));
-        await storage.write(write((sequence += 1), {}));
-      };
-    }
-
     test("are enough for a log that grows as before", async () => {
       const cycle = await cycling(create());
       for (const count of [7, 7]) await cycle(count);
@@ -380,6 +380,31 @@ describe("the disk space of a storage", () => {
 
       expect(await spares()).toEqual([]);
       expect((await create().open(identity)).state.lastIndex).toBe(25);
+    });
+
+    test("are reused oldest first, so that deleted data does not stay", async () => {
+      const cycle = await cycling(create());
+      await cycle(7);
+      await expect.poll(spares, SOON).toHaveLength(6);
+      const former = await spares();
+
+      for (let round = 0; round < 7; round += 1) await cycle(1);
+
+      await expect
+        .poll(async () => (await spares()).filter((name) => former.includes(name)), SOON)
+        .toEqual([]);
+    });
+
+    test("go after a minute without use, except for one", async () => {
+      vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+      onTestFinished(() => void vi.useRealTimers());
+      const cycle = await cycling(create());
+      await cycle(7);
+
+      do await vi.advanceTimersByTimeAsync(1000);
+      while ((await segments()).length > 2 + 1);
+
+      expect(await spares()).toHaveLength(1);
     });
 
     test("go when space becomes short, also if nothing is written", async () => {

@@ -42,8 +42,7 @@ export interface SnapshotSizes {
 /** The open log, as far as the meter needs it. */
 interface MeasuredLog {
   readonly sizes: () => SnapshotSizes;
-  /** Called after each measurement that has found little room. */
-  readonly onShort: () => void;
+  readonly onMeasured: () => void;
 }
 
 export class DiskMeter {
@@ -51,7 +50,7 @@ export class DiskMeter {
   usage: DiskUsage | undefined;
   /** The size for new segments. It shrinks with the space, because a log has at least three of them. */
   segmentBytes: number;
-  #log: MeasuredLog = { sizes: () => ({ current: 0, others: 0 }), onShort: () => undefined };
+  #log: MeasuredLog = { sizes: () => ({ current: 0, others: 0 }), onMeasured: () => undefined };
   readonly #member: string;
   readonly #folder: LogFolder;
   readonly #gauge: DiskGauge;
@@ -145,7 +144,7 @@ export class DiskMeter {
       Math.min(aboveReserve, quotaBytes - usedBytes + passingBytes),
     );
     this.usage = { usedBytes, freeBytes, reserveBytes, availableBytes };
-    if (this.isNear) this.#log.onShort();
+    this.#log.onMeasured();
     this.#untilNext = Math.min(this.#untilNext, this.#stepBytes);
     // A power of two, so that the size seldom changes, and files can be reused.
     const fitting = 2 ** Math.floor(Math.log2(Math.min(freeBytes, capacity) / 32));

@@ -14,6 +14,8 @@ const NAME = /^log\/segment-[0-9a-f]{14}$/;
 const PAGE_BYTES = 4096;
 /** Enough for the segments that one compaction retires with the default `snapshot` policy. */
 const MAX_SPARES = 8;
+/** A spare still has deleted data, so it goes if it has not been needed during this many measurements of the disk, about a minute. */
+const SPARE_LIFE = 60;
 
 export interface Segment {
   readonly number: number;
@@ -31,6 +33,11 @@ export interface Segment {
   readers: number;
 }
 
+interface Spare extends Pick<Segment, "number" | "size"> {
+  /** Number of measurements since it was retired. */
+  age: number;
+}
+
 export interface SegmentSettings {
   /** Returns the size for a new segment. A segment is made larger if a record would not fit. */
   readonly segmentBytes: () => number;
@@ -45,8 +52,8 @@ export class Segments {
   readonly #settings: SegmentSettings;
   readonly #list: Segment[];
   #prepared: Promise<Segment> | undefined;
-  /** Retired segments. Their files count as unfinished, so the next start removes them. */
-  readonly #spares: Segment[] = [];
+  /** Retired segments, oldest first. Their files count as unfinished, so the next start removes them. */
+  #spares: Spare[] = [];
   /** The file of the current segment. All others are only open during a read, because a long log has many. */
   #file: LogFile | undefined;
   /** The chain of file operations, which run one after the other. After one operation has failed, no later operation runs. */
@@ -121,20 +128,22 @@ export class Segments {
       const [first, next] = this.#list;
       if (next === undefined || next.base > address || first?.readers !== 0) return;
       this.#list.shift();
-      this.#spares.push(first);
+      const isSpare = this.#spares.length < (this.#settings.isShort() ? 1 : MAX_SPARES);
+      if (isSpare) this.#spares.push({ number: first.number, size: first.size, age: 0 });
       void this.later(async () => {
-        await this.#moveIfThere(nameOf(first.number), unfinished(first));
-        // A later segment must not disappear before an earlier one. And after a crash, the file must not have its former name and a new header.
+        if (isSpare) await this.#moveIfThere(nameOf(first.number), unfinished(first));
+        else await this.#folder.remove(nameOf(first.number));
+        // A later segment must not disappear before an earlier one. And after a crash, a file must not have its former name and a new header.
         await this.#folder.sync();
       });
-      this.trim();
     }
   }
 
-  /** Removes the spares beyond `count`. */
-  trim(count: number = this.#settings.isShort() ? 1 : MAX_SPARES): void {
-    for (const spare of this.#spares.splice(count))
-      void this.later(() => this.#folder.remove(unfinished(spare)));
+  /** Removes the spares that are old or take needed space, except for the newest one. */
+  onMeasured(): void {
+    const [isShort, newest] = [this.#settings.isShort(), this.#spares.at(-1)];
+    for (const spare of this.#spares) spare.age += 1;
+    this.#keepSpares((spare) => spare === newest || (!isShort && spare.age < SPARE_LIFE));
   }
 
   /** Runs a file operation after all earlier operations. If any operation fails, the next call of `advance` rejects. */
@@ -147,7 +156,7 @@ export class Segments {
 
   /** Removes the spares, waits for changes in progress and closes the current file. */
   async close(): Promise<void> {
-    this.trim(0);
+    this.#keepSpares(() => false);
     await this.#steps.catch(() => undefined);
     await this.#file?.close();
   }
@@ -156,8 +165,9 @@ export class Segments {
     const { current } = this;
     const number = (current?.number ?? 0) + 1;
     const base = current === undefined ? 0 : current.base + current.size;
-    if (this.#spares.some((spare) => spare.size !== size)) this.trim(0);
-    const spare = this.#spares.pop();
+    const usual = this.#settings.segmentBytes();
+    this.#keepSpares((spare) => spare.size === usual);
+    const spare = size === usual ? this.#spares.shift() : undefined;
     return this.later(async () => {
       const [name, path] = [nameOf(number), unfinished({ number })];
       const isReused = spare !== undefined && (await this.#moveIfThere(unfinished(spare), path));
@@ -167,6 +177,12 @@ export class Segments {
       const seed = seedOf(header);
       return { number, version: VERSION, size, seed, base, end: HEADER_BYTES, readers: 0 };
     });
+  }
+
+  #keepSpares(isKept: (spare: Spare) => boolean): void {
+    for (const spare of this.#spares)
+      if (!isKept(spare)) void this.later(() => this.#folder.remove(unfinished(spare)));
+    this.#spares = this.#spares.filter(isKept);
   }
 
   /** Renames a file that the log does not need. Returns `false` if someone has deleted it. */

@@ -166,8 +166,8 @@ export class LogStorage implements Storage {
     // So does a log of an earlier version: the record begins a segment, which makes the former build refuse the folder.
     if (segments.current?.version !== VERSION) await writer.add({});
     await guard.save(writer.number);
-    if (this.#meter !== undefined)
-      await this.#meter.start({ sizes: () => snapshots.sizes, onShort: () => segments.trim() });
+    const measured = { sizes: () => snapshots.sizes, onMeasured: () => segments.onMeasured() };
+    if (this.#meter !== undefined) await this.#meter.start(measured);
     const stored = await state.storedState((range) => readEntries(segments, state, range));
     return { state: stored, storageId, bootstrap: state.bootstrap };
   }
