@@ -55,7 +55,8 @@ export class DurableTable<Value> implements StateTable<Value> {
   readonly codec: ValueCodec<Value>;
   readonly #stored: StoredTable;
   readonly #usage: Usage;
-  readonly #cache: Cache<Value>;
+  /** It also has keys that the database lacks, because a command often reads a key several times before it adds the record. */
+  readonly #cache: Cache<Value | typeof DELETED>;
   /** Changes since the last flush began. */
   #recent: HashedRanges<Value | typeof DELETED>;
   /** Number of changes since the last flush began. A record that has changed several times counts several times. */
@@ -90,16 +91,17 @@ export class DurableTable<Value> implements StateTable<Value> {
   get(key: string): Value | undefined {
     const changed = this.#recent.get(key) ?? this.#flushing.get(key);
     if (changed !== undefined) return changed === DELETED ? undefined : changed;
-    const cached = this.#cache.get(key);
-    if (cached !== undefined) return cached;
+    const stored = this.#cache.get(key) ?? this.#load(key);
+    if (stored !== DELETED) return stored;
+    if (!atLimit("missingKeys", this.#missing.size >= this.#usage.bounds.missingKeys))
+      this.#missing.add(key);
+    return undefined;
+  }
+
+  #load(key: string): Value | typeof DELETED {
     const bytes = this.#stored.get(encodeKey(key));
-    if (bytes === undefined) {
-      if (!atLimit("missingKeys", this.#missing.size >= this.#usage.bounds.missingKeys))
-        this.#missing.add(key);
-      return undefined;
-    }
-    const value = this.codec.decode(bytes);
-    this.#cache.add(key, value, key.length + bytes.length + CACHE_OVERHEAD_BYTES);
+    const value = bytes === undefined ? DELETED : this.codec.decode(bytes);
+    this.#cache.add(key, value, key.length + (bytes?.length ?? 0) + CACHE_OVERHEAD_BYTES);
     return value;
   }
 

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import * as fc from "fast-check";
-import { expect, test } from "vitest";
+import { expect, test, vi } from "vitest";
 import { systemClock } from "../../src/raft/interfaces/clock.ts";
 import type { StateTable, Tables } from "../../src/raft/interfaces/tables.ts";
 import { durableTables } from "../../src/tables/durable.ts";
@@ -239,4 +239,18 @@ test.each([
 test("a wrapper of a durable state offers discard only if the state has it", () => {
   const { durable } = new DurableJournal({ saved: undefined });
   expect(loadWhenOpen(durable, () => undefined).discard).toBeUndefined();
+});
+
+test("a table looks for a missing key only once, and still finds its later record", async () => {
+  const store = new TestDisk().store();
+  const { all, tables } = new Member(durableTables(store, systemClock));
+  await all.durable?.open("log");
+  const reads = vi.spyOn(store, "get");
+
+  expect([tables.left.get("a"), tables.left.get("a")]).toEqual([undefined, undefined]);
+  expect(reads).toHaveBeenCalledOnce();
+
+  tables.left.set("a", 1);
+  await all.durable?.flush(1, []);
+  expect(tables.left.get("a")).toBe(1);
 });
