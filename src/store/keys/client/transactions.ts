@@ -4,6 +4,7 @@
  */
 
 import { anything, callRules, checkOptions } from "../../../raft/util/check-options.ts";
+import { pack, unpack } from "../../../raft/codec/rules.ts";
 import { format } from "../../../raft/util/format.ts";
 import type { Calls } from "../../../raft/client/calls.ts";
 import { retryDelay, type CallOptions } from "../../../raft/client/options.ts";
@@ -11,7 +12,7 @@ import type { LogIndex } from "../../../core/types.ts";
 import { isRaftError, rejection, type RaftError } from "../../../raft/errors.ts";
 import type { Applied } from "../../../raft/interfaces/results.ts";
 import type { Rules } from "../../../raft/util/check-options.ts";
-import { decodeCommand, encodeCommand, FORMAT_VERSION } from "../../protocol/commands.ts";
+import { checkCommand } from "../../protocol/commands.ts";
 import type { ResultOf } from "../../protocol/commands.ts";
 import {
   isJobOperation,
@@ -23,7 +24,7 @@ import { keyIn } from "../../modules/protocol/define-module.ts";
 import { FetchedRows } from "../../modules/protocol/fetched-rows.ts";
 import { changeBy } from "../protocol/new-value.ts";
 import type { OperationResult } from "../../protocol/results.ts";
-import { checkSize } from "../protocol/transactions.ts";
+import { checkSize, operationRule } from "../protocol/transactions.ts";
 import type { TransactionCommand, TransactionOperation } from "../protocol/transactions.ts";
 import { fromStored, prefixIn, type PlainValue, type Writable } from "../../protocol/values.ts";
 import { refusedJobError, isErrorStatus, refusalError, runningStep } from "../../client/calls.ts";
@@ -184,8 +185,11 @@ export class CollectedWrites implements TransactionWrites {
 
   #add(given: TransactionOperation): void {
     this.checkNotEnded();
-    // Checks the operation, and copies its bytes, which the caller can change before the function ends.
-    const operation = decodeCommand(encodeCommand(given), FORMAT_VERSION) as TransactionOperation;
+    checkCommand(given);
+    // Copies the operation and its bytes, which the caller can change before the function ends.
+    const operation = unpack(operationRule, pack(operationRule, given)) as TransactionOperation;
+    if ("value" in operation && operation.value instanceof Uint8Array)
+      Object.assign(operation, { value: new Uint8Array(operation.value) });
     this.count();
     this.operations.push(operation);
     if (isChange(operation)) this.#changes.getOrInsert(operation.key, []).push(operation);

@@ -76,12 +76,14 @@ export class Keys {
   /** Returns whether the keys of these items have values that are too large for one command. It stops reading them at the limit. */
   areTooLarge(items: readonly KeyItem[]): boolean {
     if (items.length * MAX_VALUE_LENGTH <= MAX_TOUCHED_LENGTH) return false;
-    const keys = items.flatMap((item) => ("type" in item && isJobOperation(item) ? [] : item.key));
+    const counted = new Set<string>();
     let length = 0;
-    for (const key of new Set(keys)) {
-      const found = this.#table.get(key);
-      if (found !== undefined && (length += lengthOf(found.value)) > MAX_TOUCHED_LENGTH)
-        return true;
+    for (const item of items) {
+      if ("type" in item && isJobOperation(item)) continue;
+      const found = this.#table.get(item.key);
+      if (found === undefined || counted.has(item.key)) continue;
+      counted.add(item.key);
+      if ((length += lengthOf(found.value)) > MAX_TOUCHED_LENGTH) return true;
     }
     return false;
   }
