@@ -8,12 +8,14 @@ import {
   dateFor,
   dateIn,
   exactJson,
+  isLikeBytes,
   isPlainObject,
   textOf,
+  unescaped,
 } from "../../store/protocol/plain-data.ts";
 import { orInvalid, type PlainValue } from "../../store/protocol/values.ts";
 import { format } from "../../raft/util/format.ts";
-import { isObject, objectFrom } from "../../raft/util/objects.ts";
+import { isObject } from "../../raft/util/objects.ts";
 import { oneOf, type Rule } from "../../raft/util/check-options.ts";
 
 /** A JSON Schema in the dialect of OpenAPI 3.1. */
@@ -234,24 +236,31 @@ function schemaOf(all: Shapes, hasValue: boolean): Schema & { readonly propertie
   };
 }
 
-/** Like `dataIn`, but refuses invalid bytes, because callers write this JSON by hand. The store checks the exact depth. */
+/**
+ * Like `dataIn`, but refuses invalid bytes, because callers write this JSON by hand. The store checks the exact depth. It changes `json` in
+ * place, because a copy would take longer than the parsing.
+ */
 function dataFrom(name: string, json: unknown, depth: number): unknown {
   if (!isObject(json)) return json;
   if (depth > 200) throw invalid(`${name} has too many nested arrays and objects`);
-  if (Array.isArray(json)) return json.map((item) => dataFrom(name, item, depth + 1));
-  const entries = Object.entries(json);
-  if (Object.hasOwn(json, "$bytes")) {
+  if (Array.isArray(json)) {
+    for (let at = 0; at < json.length; at += 1) json[at] = dataFrom(name, json[at], depth + 1);
+    return json;
+  }
+  const fields = Object.keys(json);
+  if (fields.includes("$bytes")) {
     const moment = orInvalid(() => dateFor(json), `${name}: `);
     if (moment !== undefined) return moment;
-    if (entries.length === 1) return bytesIn(`$bytes in ${name}`, json["$bytes"]);
+    if (fields.length === 1) return bytesIn(`$bytes in ${name}`, json["$bytes"]);
     throw invalid(`an object with $bytes in ${name} must have no other field`);
   }
-  return objectFrom(
-    entries.map(([field, item]) => [
-      /^\$+bytes$/.test(field) ? field.slice(1) : field,
-      dataFrom(name, item, depth + 1),
-    ]),
-  );
+  for (const field of fields) {
+    const item = json[field];
+    const converted = dataFrom(name, item, depth + 1);
+    // `JSON.parse` has made each field an own one, so even `__proto__` is assigned like any other.
+    if (converted !== item) Reflect.set(json, field, converted);
+  }
+  return fields.some(isLikeBytes) ? unescaped(json) : json;
 }
 
 function bytesIn(name: string, json: unknown): Uint8Array {

@@ -91,6 +91,23 @@ test("the leader checks a text without parsing it, which could take longer than 
   expect(parse.mock.calls.length).toBe(0);
 });
 
+test.each([
+  ["1e308", true],
+  ["12e999", false],
+  ["1.5e999", false],
+  ["9".repeat(308), true],
+  ["9".repeat(309), false],
+  ["01", false],
+  ["1.", false],
+  ["nulls", false],
+  ["", false],
+])("the leader checks each scalar of a long row (%#)", (scalar, isValid) => {
+  for (const count of [1, 100, 101, 250]) {
+    expect(isDataText(`[${"1,".repeat(count)}${scalar}]`)).toBe(isValid);
+    expect(isDataText(`{${'"a":1,'.repeat(count)}"b":${scalar},"c":2}`)).toBe(isValid);
+  }
+});
+
 test("the leader accepts a text if and only if clients can parse it", async () => {
   const part = fc.constantFrom(
     "",
