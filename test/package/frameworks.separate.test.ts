@@ -121,6 +121,8 @@ const FRAMEWORKS: Readonly<Record<string, Framework>> = {
     ...NEXT,
     example: "nuxt",
     dev: "npm run dev -- --host 127.0.0.1",
+    // Nuxt 4.8.0 calls a deprecated option of its own parser.
+    build: "NODE_OPTIONS=--disable-warning=OXC_PARSER_EXPERIMENTAL_RAW_TRANSFER npm run build",
     shop: "server/quorate/shop.ts",
     workers: "server/plugins/db.ts",
     deployed: [".output"],

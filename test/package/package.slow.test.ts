@@ -167,6 +167,8 @@ describe("the code that a program loads", () => {
   const PARTS = {
     LevelDB: /\/classic-level\//,
     koffi: /\/koffi\//,
+    // A bundler follows the name of koffi in this file, even if nothing calls it.
+    "loader of koffi": /^dist\/src\/raft\/util\/platform\./,
     "native code": /\.node$/,
     simulator: /^dist\/sim\//,
     benchmark: /^dist\/bench\//,
@@ -194,7 +196,7 @@ describe("the code that a program loads", () => {
   test("quorate/raft loads only the library", async () => {
     const { parts, bytes } = await loadedBy('import "quorate/raft";');
 
-    expect(parts).toEqual(["library"]);
+    expect(parts).toEqual(["loader of koffi", "library"]);
     expect(bytes).toBeLessThan(1_050_000);
   });
 
@@ -207,7 +209,7 @@ describe("the code that a program loads", () => {
       if (!/^quorate_leader.* 1$/m.test(metrics.text())) process.exit(1);
       await list.close();`);
 
-    expect(parts).toEqual(["koffi", "native code", "library", "member"]);
+    expect(parts).toEqual(["koffi", "loader of koffi", "native code", "library", "member"]);
   });
 
   test("a client that writes and reads loads no native code and no code of a member", async () => {

@@ -12,9 +12,6 @@ import { cannotLoad } from "../errors.ts";
 
 export const IS_WINDOWS: boolean = process.platform === "win32";
 
-/** False in Bun and Deno, which lack some parts of Node. */
-export const IS_NODE: boolean = !("bun" in process.versions || "deno" in process.versions);
-
 /** Whether SIGSTOP and SIGCONT exist. */
 export const CAN_PAUSE: boolean = !IS_WINDOWS;
 

@@ -6,7 +6,7 @@ import type { Logger } from "../../raft/interfaces/logger.ts";
 import type { LevelHost } from "../../tables/leveldb/level-host.ts";
 import type { InProcessReads } from "../client/in-process-reads.ts";
 import { Board, BOARD_BYTES } from "../protocol/shared-memory.ts";
-import { IS_NODE } from "../../raft/util/platform.ts";
+import { IS_NODE } from "../../raft/util/runtime.ts";
 
 /** The member's side of the channel to the client in the same process. */
 export interface OwnChannel {

@@ -15,6 +15,7 @@ import {
   type MessagePort,
 } from "node:worker_threads";
 import { PRIVATE_FILE } from "../../util/folders.ts";
+import { IS_NODE } from "../../util/runtime.ts";
 
 /** The functions of `node:fs` that are in use, with their results. A result loses its methods on the way. */
 interface Results extends Record<"close" | "fsync" | "fdatasync" | "rename" | "unlink", void> {
@@ -52,9 +53,6 @@ for (;;) {
   }
   Atomics.notify(signals, 1);
 }`;
-
-/** Deno and Bun do not have libuv's pool, and the threads of Deno cannot share an open file. */
-const HAS_POOL = !("deno" in process.versions || "bun" in process.versions);
 
 /** Time in milliseconds after which an unused thread ends. A thread takes about 8 MB. */
 const IDLE_MS = 10_000;
@@ -139,7 +137,8 @@ function takeThread(): Thread {
     if (!thread.hasEnded) return thread;
   }
   checkDescriptors();
-  return HAS_POOL ? new OwnThread() : { ...RUNTIME_THREAD };
+  // Deno and Bun do not have libuv's pool, and the threads of Deno cannot share an open file.
+  return IS_NODE ? new OwnThread() : { ...RUNTIME_THREAD };
 }
 
 /** Throws if too few descriptors are free. A thread whose start fails for that reason does not give all of them back. */

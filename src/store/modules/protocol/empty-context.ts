@@ -4,7 +4,7 @@
  */
 
 import { AsyncResource, createHook } from "node:async_hooks";
-import { IS_NODE } from "../../../raft/util/platform.ts";
+import { IS_NODE } from "../../../raft/util/runtime.ts";
 
 let empty = new AsyncResource("quorate");
 let capturing: Promise<void> | undefined;
