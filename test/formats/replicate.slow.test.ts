@@ -1,6 +1,6 @@
 /** Tests that `replicate` opens the data of each recorded build, and understands its clients. The tests use only public behaviour. */
 
-import { existsSync } from "node:fs";
+import { linkSync } from "node:fs";
 import { join } from "node:path";
 import { describe, expect, onTestFinished, test } from "vitest";
 import { RaftClient } from "../../src/raft/client/index.ts";
@@ -203,13 +203,16 @@ describe("the commands of the preview, which have no names", () => {
 
   test("this build adds no record to a segment of the preview, which could misread it", async () => {
     const data = await copyOf(PREVIEW, "folder-killed");
-    const name = "log/segment-00000000000001";
-    const before = contentOf(data)[name];
+    // The snapshot after the replay can compact the segment at any time. A second link keeps its file.
+    const kept = await temporaryFolder();
+    linkSync(join(data, "log/segment-00000000000001"), join(kept, "segment"));
+    const before = contentOf(kept);
 
-    await (await start(PREVIEW, { data })).call("add", 1);
+    const member = await start(PREVIEW, { data });
+    await member.call("add", 1);
+    await member.close();
 
-    expect(existsSync(join(data, name))).toBe(true);
-    expect(contentOf(data)[name]).toBe(before);
+    expect(contentOf(kept)).toEqual(before);
   });
 });
 
