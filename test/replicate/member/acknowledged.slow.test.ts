@@ -1,6 +1,6 @@
 /** Acknowledged commands stay true through kills, typos and slow commands. All members are real processes. */
 
-import { expect, test } from "vitest";
+import { describe, expect, test } from "vitest";
 import { banksOf, repeat } from "./banks.ts";
 
 const THREE = ["right", "right", "right"] as const;
@@ -19,24 +19,30 @@ test.each([1, 3])(
   },
 );
 
-test.each([1, 2])(
-  "a command of three seconds from member %i completes, and costs at most one election",
-  async (n) => {
+describe.each([1, 2])("a command of three seconds from member %i", (n) => {
+  test("completes, and runs at most twice", async () => {
     const banks = await banksOf(THREE);
-    const { currentTerm } = await banks.at(1).status();
 
     expect(await banks.at(n).propose("work", 3000)).toBe(1);
 
     expect(await banks.totals()).toEqual([1, 1, 1]);
-    // A split vote can take a further term, but only a leader runs the command.
-    const runs = banks.numbers.flatMap(
-      (each) =>
-        banks
-          .at(each)
-          .log()
-          .match(/works for/g) ?? [],
-    );
-    expect(runs.length).toBeLessThanOrEqual(2);
-    expect((await banks.at(3).status()).currentTerm).toBeLessThanOrEqual(currentTerm + 2);
-  },
-);
+    const logs = banks.numbers.map((each) => banks.at(each).log());
+    expect(logs.join().match(/works for/g)?.length).toBeLessThanOrEqual(2);
+  });
+
+  test("costs at most one election", async () => {
+    // With the default times, a stall of a busy host causes elections of its own.
+    const banks = await banksOf(THREE, { electionTimeoutMs: 1000, leaderGraceMs: 1000 });
+    const before = await electionsOf(banks);
+
+    expect(await banks.at(n).propose("work", 3000)).toBe(1);
+
+    expect(await electionsOf(banks)).toBeLessThanOrEqual(before + 1);
+  });
+});
+
+/** Counts the elections that were won. The term says less, because split votes can take any number of terms. */
+async function electionsOf(banks: Awaited<ReturnType<typeof banksOf>>): Promise<number> {
+  const won = await Promise.all(banks.numbers.map((n) => banks.at(n).ask("electionsWon")));
+  return (won as number[]).reduce((sum, count) => sum + count);
+}

@@ -30,12 +30,15 @@ const definition = code === "bad upgrade" ? { ...v1, version: 2, previous: v1, u
 const metrics = new Metrics();
 const bank = await replicate({ ...definition, ...options });
 const server = bank.handler.listen(0, "127.0.0.1");
+let electionsWon = 0;
+bank.node.on("role", ({ role }) => role === "leader" && (electionsWon += 1));
 const requests = {
   propose: bank.propose,
   ready: bank.ready,
   total: (given) => bank.read((state) => state.total, given),
   missing: (ids) => bank.read((state) => ids.filter((id) => !state.ids.has(id))),
   status: () => bank.node.status(),
+  electionsWon: () => electionsWon,
   metrics: () => metrics.text(),
   probe: async (path) => (await fetch(`http://127.0.0.1:${server.address().port}${path}`)).status,
   page: async (path) => (await fetch(`http://127.0.0.1:${server.address().port}${path}`)).text(),
