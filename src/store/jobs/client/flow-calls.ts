@@ -8,7 +8,7 @@ import type { JobAttempt, Outcome } from "./attempt.ts";
 import { givenNameOf, isEnd, keyOf, valueOf } from "./journal.ts";
 import type { History, Journal, Label } from "./journal.ts";
 import { Replay } from "./replay.ts";
-import { errorFrom, type Task } from "./step.ts";
+import { DROPPED, errorFrom, type Task } from "./step.ts";
 import { errorsIn, survivable } from "./unhandled-rejections.ts";
 import type { Wait, WaitRequest } from "./waits.ts";
 
@@ -52,8 +52,6 @@ export interface StepError {
   /** Number of steps that the function had asked for by then. */
   readonly asked: number;
 }
-
-export const DROPPED = "the workflow has ended, so this call gets no result";
 
 export class FlowCalls {
   /** All steps and children that the function has asked for, by name. */
@@ -185,7 +183,7 @@ export class FlowCalls {
   rejectDropped(): boolean {
     if (this.outcome === undefined) return false;
     const dropped = [...this.open.values()].filter((call) => this.isDropped(call));
-    for (const call of dropped) this.reject(call, recordedError("RAFT_ABORTED", DROPPED));
+    for (const call of dropped) this.reject(call, DROPPED);
     return dropped.length > 0;
   }
 

@@ -8,7 +8,12 @@ import {
   fieldsOf,
 } from "../../modules/protocol/error-fields.ts";
 import { retryDelay } from "../protocol/job-operations.ts";
-import { MAX_ERROR_TEXT, MAX_RESULT_BYTES, type NewEntry } from "../protocol/journals.ts";
+import {
+  MAX_ERROR_TEXT,
+  MAX_RESULT_BYTES,
+  recordedError,
+  type NewEntry,
+} from "../protocol/journals.ts";
 import { jsonFrom, type JobOptions } from "../protocol/job-arguments.ts";
 import type { RowType } from "../../modules/protocol/rows.ts";
 import { fromStored } from "../../protocol/values.ts";
@@ -212,7 +217,7 @@ export class StepAttempt implements StepContext {
     this.error = thrown;
     if (this.#staleWrite !== undefined || mustPark(thrown, this.maxAttempts))
       return { kind, name, type: "postponed", error: textsOf(thrown), tookMs };
-    if (isChosen || this.attempt >= this.maxAttempts)
+    if (isChosen || this.attempt >= this.maxAttempts || isDropped(thrown))
       return { kind, name, type: "failed", error: { ...recordOf(thrown), isChosen }, tookMs };
     const { baseMs, maxMs = Math.max(maxOfJob, baseMs ?? 0) } = options.backoff ?? {};
     const backoff = { baseMs: baseMs ?? baseOfJob, maxMs };
@@ -258,6 +263,18 @@ export class StepAttempt implements StepContext {
 }
 
 type RecordedError = NonNullable<NewEntry["error"]>;
+
+/** The error of a call that will never end. Its fields are recorded, so they also reach a step that awaits the failed one. */
+export const DROPPED: NewEntry["error"] = recordedError(
+  "RAFT_ABORTED",
+  "the workflow has ended, so this call gets no result",
+  { isDropped: true },
+);
+
+/** Returns whether a step has failed with `DROPPED`, which further attempts would get, too. */
+function isDropped(error: unknown): boolean {
+  return orUndefined(() => isError(error) && Object.hasOwn(error, "isDropped")) === true;
+}
 
 export function errorFrom({ name, message, fields = "{}" }: RecordedError): Error {
   return errorWith(name, message, fromStored({ json: fields }) as object);

@@ -18,7 +18,7 @@ import { JOURNAL_IS_FULL, type NewEntry } from "../protocol/journals.ts";
 import { loopOf } from "../../client/event-loop.ts";
 import { outcomeOf, reasonFrom, type JobAttempt, type Outcome } from "./attempt.ts";
 import { Children } from "./children.ts";
-import { DROPPED, FlowCalls, type Request, type StepError } from "./flow-calls.ts";
+import { FlowCalls, type Request, type StepError } from "./flow-calls.ts";
 import { dueTimeOf, Journal, type Label } from "./journal.ts";
 import { Parkings } from "./parking.ts";
 import { Recorder, type RefusedEntries } from "./recorder.ts";
@@ -366,9 +366,6 @@ export class WorkflowRun {
     if (this.#job.isAborted || this.#job.hasChosenEnd) return;
     const skipped = this.#undos.skippedAfter(step, entry);
     if (skipped !== undefined) return this.#recorder.add(skipped);
-    // Further attempts would get the same error.
-    if (entry.type === "retried" && entry.error?.message === DROPPED)
-      return this.#onSetback(step, { ...entry, type: "failed", delayMs: undefined });
     // A step that has timed out may have been waiting for a parked step. The job then parks, and the timeout does not count as a failure.
     const parkings = this.#parkings;
     if (parkings.ofStep !== undefined && step.hasTimedOut) return parkings.park(parkings.ofStep);

@@ -191,8 +191,12 @@ export function isCounted({ kind, type }: NewEntry): boolean {
 }
 
 /** Returns a `RaftError` as a journal stores it. */
-export function recordedError(code: RaftErrorCode, message: string): NewEntry["error"] {
-  return { name: "RaftError", message, fields: JSON.stringify({ code }) };
+export function recordedError(
+  code: RaftErrorCode,
+  message: string,
+  fields?: object,
+): NewEntry["error"] {
+  return { name: "RaftError", message, fields: JSON.stringify({ code, ...fields }) };
 }
 
 /** Returns the size of an entry for limits. */

@@ -334,6 +334,25 @@ test("a schedule starts a workflow, which can sleep", async () => {
   expect(log).toContain("report");
 });
 
+test.each([
+  ["has one attempt", (error: Error) => error, 1],
+  ["is retried if it throws an error of its own", (error: Error) => new Error(error.message), 2],
+])("a step that awaits a call after the end of its function %s", async (_, toThrow, attempts) => {
+  await deploy((flow) => {
+    const signal = flow.receive("never");
+    const inner = flow.step("inner", () => signal);
+    const outer = flow.step("outer", () => {
+      log.push("outer");
+      return inner.catch((error: Error) => Promise.reject(toThrow(error)));
+    });
+    outer.catch(() => undefined);
+  });
+
+  await db.advance(1000);
+
+  expect(log).toHaveLength(attempts);
+});
+
 test("signals arrive once and in order, and a repeated id is dropped", async () => {
   for (const data of [1, 2]) expect(await queue.send("a", "s", data, { id: "hook" })).toBe(true);
   await deploy((flow) => Promise.all([flow.receive("s"), flow.receive("s"), flow.receive("s")]));
