@@ -51,7 +51,7 @@ export const MAX_DEAD_LETTERS = 1_000;
 /** Maximum length of a reason in UTF-16 code units. The client cuts longer ones. */
 export const MAX_REASON_LENGTH = 1_000;
 
-/** The reason for which a cancelled workflow is undone. */
+/** The reason for which a cancelled workflow is undone. It is a part of the format: members store it, and workers compare it. */
 export const WAS_CANCELLED = "the job was cancelled";
 
 /** Maximum length of the stack of an error in UTF-16 code units, and number of failed attempts that a job keeps. */

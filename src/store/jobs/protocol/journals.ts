@@ -29,7 +29,7 @@ export const MAX_ERROR_TEXT = 1_000;
 /** Maximum number of signal names that one `receive` waits for. */
 export const MAX_SIGNAL_NAMES = 100;
 
-/** The reason with which the members refuse a record that exceeds the limits of the journal. */
+/** The reason with which the members refuse a record beyond the limits of the journal. It is a part of the format, and workers compare it. */
 export const JOURNAL_IS_FULL =
   "the journal of a workflow must have at most 10,000 entries and 16 MiB, plus 48 MiB for the results of children: call flow.restart in long work";
 

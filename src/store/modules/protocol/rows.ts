@@ -104,14 +104,21 @@ export function readRow(
   if (type.parse === undefined) return data;
   const { marked, problem } = fitOf(type, type.prefix, data);
   if (problem === undefined) return marked;
-  const text = `the row ${format(type.prefix + key)} ${problem}: ${INVALID_ROW_ADVICE}`;
+  const text = invalidRowText(type.prefix + key, problem, INVALID_ROW_ADVICE);
   invalidRows.reads += 1;
   if (onInvalidRow === undefined) throw rejection("RAFT_VERSION_MISMATCH", text);
   onInvalidRow(text);
   return markedInvalid(type.prefix, data);
 }
 
-/** Returns whether an error comes from `readRow`. Checks the text, because a worker gets only the text of its command's error. */
+function invalidRowText(key: string, problem: string, advice: string): string {
+  return `the row ${format(key)} ${problem}: ${advice}`;
+}
+
+/**
+ * Returns whether a text contains an `invalidRowText`. The log entry `must-park` has no other field for this, so the beginning of that text is
+ * a part of the format.
+ */
 export function isAboutInvalidRow(text: string): boolean {
   return text.includes('the row "');
 }
@@ -191,11 +198,9 @@ export function passedIfOld(
     return undefined;
   const passed = migrations.findIndex(({ name }) => name === last) + 1;
   if (!last || passed > 0) return passed;
-  const text = `the row ${format(prefix + key)} has passed the migration ${format(last)}`;
-  throw rejection(
-    "RAFT_VERSION_MISMATCH",
-    `${text}, which this code lacks: deploy code that has it`,
-  );
+  const problem = `has passed the migration ${format(last)}, which this code lacks`;
+  const text = invalidRowText(prefix + key, problem, "deploy code that has it");
+  throw rejection("RAFT_VERSION_MISMATCH", text);
 }
 
 /** Runs the migrations that follow `last`. An invalid row counts as their failure, because writing it back would destroy the original. */
@@ -209,11 +214,8 @@ function upToDate(
   if (passed === undefined) return stored;
   const { migrated = stored, problem } = inspectRow(type, key, stored, passed);
   if (problem === undefined) return migrated;
-  const text = `the row ${format(type.prefix + key)} ${problem}`;
-  throw rejection(
-    "RAFT_VERSION_MISMATCH",
-    `${text}: correct the migration, or overwrite or delete the row`,
-  );
+  const advice = "correct the migration, or overwrite or delete the row";
+  throw rejection("RAFT_VERSION_MISMATCH", invalidRowText(type.prefix + key, problem, advice));
 }
 
 /** Describes how code with this table would read a row that has `passed` some of its migrations. Never throws. */
