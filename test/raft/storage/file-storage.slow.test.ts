@@ -395,6 +395,20 @@ describe("the disk space of a storage", () => {
         .toEqual([]);
     });
 
+    test("go if they are too large to be reused", async () => {
+      const storage = create();
+      await storage.open(identity);
+      await storage.write(write(1, { entries: commands(1, 1, 1, "x".repeat(MIB)) }));
+      await storage.write(write(2, { entries: commands(2, 2, 1, "x".repeat(40_000)) }));
+      expect((await stat(join(folder, "log/segment-00000000000002"))).size).toBeGreaterThan(MIB);
+
+      const snapshot = snapshotAt(2, 1);
+      await storage.write(write(3, { snapshot, compactTo: snapshot.lastIncluded }));
+      await storage.write(write(4, {}));
+
+      await expect.poll(segments, SOON).not.toContainEqual(expect.stringMatching(/0002/));
+    });
+
     test("go after a minute without use, except for one", async () => {
       vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
       onTestFinished(() => void vi.useRealTimers());

@@ -139,8 +139,9 @@ export class Segments {
     }
   }
 
-  /** Removes the spares that are old or take needed space, except for the newest one. */
+  /** Removes the spares that are old or take needed space, except for the newest usable one. */
   onMeasured(): void {
+    this.#dropUnusable();
     const [isShort, newest] = [this.#settings.isShort(), this.#spares.at(-1)];
     for (const spare of this.#spares) spare.age += 1;
     this.#keepSpares((spare) => spare === newest || (!isShort && spare.age < SPARE_LIFE));
@@ -165,9 +166,8 @@ export class Segments {
     const { current } = this;
     const number = (current?.number ?? 0) + 1;
     const base = current === undefined ? 0 : current.base + current.size;
-    const usual = this.#settings.segmentBytes();
-    this.#keepSpares((spare) => spare.size === usual);
-    const spare = size === usual ? this.#spares.shift() : undefined;
+    this.#dropUnusable();
+    const spare = size === this.#spares[0]?.size ? this.#spares.shift() : undefined;
     return this.later(async () => {
       const [name, path] = [nameOf(number), unfinished({ number })];
       const isReused = spare !== undefined && (await this.#moveIfThere(unfinished(spare), path));
@@ -177,6 +177,12 @@ export class Segments {
       const seed = seedOf(header);
       return { number, version: VERSION, size, seed, base, end: HEADER_BYTES, readers: 0 };
     });
+  }
+
+  /** A file is only reused for a segment of the usual size. */
+  #dropUnusable(): void {
+    const usual = this.#settings.segmentBytes();
+    this.#keepSpares((spare) => spare.size === usual);
   }
 
   #keepSpares(isKept: (spare: Spare) => boolean): void {
