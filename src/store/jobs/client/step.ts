@@ -1,6 +1,6 @@
 /** One attempt of a step or an undo: what its function sees, and the entry that records how it has ended. */
 
-import { isError, RaftError, rejection } from "../../../raft/errors.ts";
+import { isError, isRaftError, RaftError, rejection } from "../../../raft/errors.ts";
 import { format } from "../../../raft/util/format.ts";
 import {
   attempt as orUndefined,
@@ -29,6 +29,7 @@ import {
 } from "./attempt.ts";
 import type { JobAttempt, Outcome } from "./attempt.ts";
 import { CollectedJobWrites, type JobWrites } from "./job-writes.ts";
+import { errorsIn } from "./unhandled-rejections.ts";
 import { keyOfRead, type Journal, type Label } from "./journal.ts";
 
 /** The argument of a step and of its `undo`. */
@@ -271,9 +272,11 @@ export const DROPPED: NewEntry["error"] = recordedError(
   { isDropped: true },
 );
 
-/** Returns whether a step has failed with `DROPPED`, which further attempts would get, too. */
-function isDropped(error: unknown): boolean {
-  return orUndefined(() => isError(error) && Object.hasOwn(error, "isDropped")) === true;
+/** Returns whether a step has failed because of `DROPPED`, which further attempts would get, too. */
+function isDropped(thrown: unknown): boolean {
+  const matches = (error: unknown): boolean =>
+    isRaftError(error, "RAFT_ABORTED") && Reflect.get(error, "isDropped") === true;
+  return orUndefined(() => errorsIn(thrown).some(matches)) === true;
 }
 
 export function errorFrom({ name, message, fields = "{}" }: RecordedError): Error {

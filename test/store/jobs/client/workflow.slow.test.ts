@@ -336,7 +336,13 @@ test("a schedule starts a workflow, which can sleep", async () => {
 
 test.each([
   ["has one attempt", (error: Error) => error, 1],
-  ["is retried if it throws an error of its own", (error: Error) => new Error(error.message), 2],
+  ["has one attempt if it wraps the error", (cause: Error) => new Error("failed", { cause }), 1],
+  ["is retried after an error with the same text", (error: Error) => new Error(error.message), 2],
+  [
+    "is retried after an error with a field of the same name",
+    () => Object.assign(new Error("503"), { isDropped: true }),
+    2,
+  ],
 ])("a step that awaits a call after the end of its function %s", async (_, toThrow, attempts) => {
   await deploy((flow) => {
     const signal = flow.receive("never");
