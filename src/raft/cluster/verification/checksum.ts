@@ -161,7 +161,7 @@ const REST = {
   awaited: { factor: 2, maxMs: 20 * TURN_MS },
 };
 
-/** The reason that a member reports if it had already applied later commands when the request arrived. */
+/** The reason that a member reports if it had already applied later commands when the request arrived. It is a part of the format. */
 export const MISSED = "it had passed the log index of the check";
 
 /** A member's part in one check: it waits for the log index, captures its state there, and computes the checksum while later commands are applied. */
