@@ -75,13 +75,18 @@ export function decode(bytes: Uint8Array): unknown {
 
 /** Replaces the bytes in decoded data by copies, because a view would keep the whole frame in memory. */
 export function detached<Value>(value: Value): Value {
-  if (value instanceof Uint8Array) return new Uint8Array(value) as Value;
+  if (!isObject(value)) return value;
   // `for … in` would turn each position into a string.
   if (Array.isArray(value))
     for (let at = 0; at < value.length; at += 1) value[at] = detached<unknown>(value[at]);
-  else if (isObject(value))
-    for (const name in value)
-      if (isObject(value[name])) Reflect.set(value, name, detached(value[name]));
+  else if (value instanceof Uint8Array) return new Uint8Array(value) as Value;
+  else
+    for (const name in value) {
+      const part: unknown = value[name];
+      const own = isObject(part) ? detached(part) : undefined;
+      // `Reflect.set` is slow, and only bytes are replaced.
+      if (own !== undefined && own !== part) Reflect.set(value, name, own);
+    }
   return value;
 }
 

@@ -83,8 +83,9 @@ export function textOf(min: number, max: number): Rule<string> {
  */
 export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
   const [names, all] = [Object.keys(rules), Object.values(rules)];
-  // This is computed on first use, because most programs use few of the rules.
+  // These are computed on first use, because most programs use few of the rules.
   let isOptional: readonly boolean[] | undefined;
+  let blank: object | undefined;
   const check = (name: string, value: unknown): readonly string[] => {
     if (!isObject(value)) return [`${name} must be an object, not ${format(value)}`];
     isOptional ??= all.map((rule) => rule("", undefined).length === 0);
@@ -111,10 +112,11 @@ export function fields<All extends Rules>(rules: All): Rule<Fields<All>> {
       const list = arrayFrom(packed);
       // An older version refuses a longer list, also if the rest is empty.
       if (list.length > all.length || endsEmpty(list)) throw malformed("list of fields");
-      const values = list.slice();
-      for (const { rule, at } of nested) if (at < list.length) values[at] = unpack(rule, list[at]);
-      const object: Record<string, unknown> = {};
-      for (let at = 0; at < names.length; at += 1) object[names[at] as string] = values[at];
+      blank ??= Object.fromEntries(names.map((name) => [name, undefined]));
+      // V8 copies the whole object at once, which is twice as fast as adding each field. A spread is slower than both.
+      const object = Object.assign<Record<string, unknown>, object>({}, blank);
+      for (let at = 0; at < list.length; at += 1)
+        if (list[at] !== undefined) object[names[at] as string] = unpack(all[at] as Rule, list[at]);
       return object;
     },
   });
