@@ -15,8 +15,8 @@ test("the reasons that are compared are those of 0.4.0", () => {
 });
 
 test("the error of a row that cannot be read begins as in 0.4.0, and a worker knows it", () => {
-  const read = () => readRow({ prefix: "shop/orders/", migrations: [] }, "1", "a row", "unknown");
+  const type = { prefix: "shop/orders/", migrations: [] };
 
-  expect(read).toThrow(/^the row "shop\/orders\/1" /);
+  expect(() => readRow(type, "1", "a row", "unknown")).toThrow(/^the row "shop\/orders\/1" /);
   expect(isAboutInvalidRow('shop.pay has failed: the row "shop/orders/1" does not fit')).toBe(true);
 });

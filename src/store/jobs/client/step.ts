@@ -274,9 +274,11 @@ export const DROPPED: NewEntry["error"] = recordedError(
 
 /** Returns whether a step has failed because of `DROPPED`, which further attempts would get, too. */
 function isDropped(thrown: unknown): boolean {
-  const matches = (error: unknown): boolean =>
-    isRaftError(error, "RAFT_ABORTED") && Reflect.get(error, "isDropped") === true;
-  return orUndefined(() => errorsIn(thrown).some(matches)) === true;
+  return orUndefined(() => errorsIn(thrown).some(hasDroppedFields)) === true;
+}
+
+function hasDroppedFields(error: unknown): boolean {
+  return isRaftError(error, "RAFT_ABORTED") && Reflect.get(error, "isDropped") === true;
 }
 
 export function errorFrom({ name, message, fields = "{}" }: RecordedError): Error {

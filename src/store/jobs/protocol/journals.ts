@@ -194,9 +194,9 @@ export function isCounted({ kind, type }: NewEntry): boolean {
 export function recordedError(
   code: RaftErrorCode,
   message: string,
-  fields?: object,
+  more?: object,
 ): NewEntry["error"] {
-  return { name: "RaftError", message, fields: JSON.stringify({ code, ...fields }) };
+  return { name: "RaftError", message, fields: JSON.stringify({ code, ...more }) };
 }
 
 /** Returns the size of an entry for limits. */
