@@ -111,7 +111,8 @@ export function readMemberInfo(folder: string): MemberInfo | undefined {
 }
 
 /** A running node with any state machine. */
-export type ObservedNode = EventEmitter<RaftNodeEvents> & Pick<RaftNode, "id" | "status">;
+export type ObservedNode = EventEmitter<RaftNodeEvents> &
+  Pick<RaftNode, "id" | "status" | "failure">;
 
 /** Logs the start, and later changes of the role and the leader. The member logs its own failure. */
 export function logStart(

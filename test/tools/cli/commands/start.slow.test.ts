@@ -94,7 +94,8 @@ test("--members says how to remove members, and the last one stops if quorate st
   expect(await localValue(basePort)).toBe("v");
 
   program.signal("SIGKILL");
-  await program.ended;
+  // A removal is no error.
+  expect((await program.ended).stderr).not.toMatch(/RAFT_REMOVED|listens on/);
   const status = ["status", "--endpoints", `127.0.0.1:${basePort}`];
   await expect.poll(async () => (await quorate(...status)).code).toBe(1);
   // The member has also unlocked its data.
@@ -162,6 +163,17 @@ test("quorate start restarts a member after a signal, also while another one is 
   expect(code).toBe(0);
   expect(stdout.match(/is not restarted/g)).toHaveLength(1);
   expect(again.map(isRunning)).toEqual([false, false]);
+});
+
+test("without --verbose, quorate start shows the errors that a member logs, and no other lines", async () => {
+  const folder = await temporaryFolder();
+  const { program } = await start("--data", folder, "--members", "1");
+
+  await rm(join(folder, "n1"), { recursive: true });
+  await program.shows(/ n1 error n1 stops: /);
+
+  program.signal("SIGKILL");
+  expect((await program.ended).stderr).not.toMatch(/ n1 (info|warn) /);
 });
 
 test("Ctrl-C stops a member that does not finish its start", async ({ skip }) => {
