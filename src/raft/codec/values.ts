@@ -301,12 +301,14 @@ function isReserved(key: string): boolean {
   return (key.startsWith("$") || key === "__proto__") && RESERVED.test(key);
 }
 
+const WITHOUT_ITEMS = { maxArrayLength: 0, depth: 0, customInspect: false };
+
 /** Whether an array has neither holes nor named fields. */
 function isDense(list: readonly unknown[]): boolean {
-  // Only `inspect` finds the named fields without making a string of each index.
-  if (list.length > 200 && !isProxy(list) && !list.includes(undefined)) {
-    const text = inspect(list, { maxArrayLength: 0, depth: 0, customInspect: false });
-    if (text === `[ ... ${list.length} more items ]`) return true;
+  // Only `inspect` finds the named fields without making a string of each index. Without them, arrays of one length look the same.
+  if (list.length > 300 && !isProxy(list) && !list.includes(undefined)) {
+    const plain = Object.assign([], { [list.length - 1]: 0 });
+    if (inspect(list, WITHOUT_ITEMS) === inspect(plain, WITHOUT_ITEMS)) return true;
   }
   const keys = Object.keys(list);
   // Indexes come before other keys.

@@ -223,6 +223,12 @@ test("an array with as many holes as named fields comes back unchanged", () => {
   expect(Object.keys(member(list).read() as object)).toEqual(["1", "-1"]);
 });
 
+test.each([3, 301, 5000])("an array of %i items keeps its named field", (length) => {
+  const list = Object.assign(Array.from({ length }).fill(0), { name: "a" });
+
+  expect(member(list).read()).toHaveProperty("name", "a");
+});
+
 test.each([2 ** 32 - 1, -1])("a short command cannot claim an array of length %i", (length) => {
   const machine = member({});
   const line = `change\t${JSON.stringify({ $sparse: { length } })}`;
