@@ -24,6 +24,7 @@ import { randomId } from "../util/random.ts";
 import { otherStateMachine, introductionOf, refusalOf } from "./peer-addresses.ts";
 import { Scope } from "../util/scope.ts";
 import type { Handlers, Host, Part, PartSettings } from "./part.ts";
+import { BUSY } from "./sleep.ts";
 
 /** Number of election timeouts without a message after which a member counts as not running. */
 const SILENT_TIMEOUTS = 3;
@@ -140,6 +141,10 @@ export class Bootstrapper implements Part {
     this.#joining = undefined;
     this.#timer?.cancel();
     this.#ended.abort();
+  }
+
+  get idleUntil(): number {
+    return this.#clusterUid === "" ? BUSY : Infinity;
   }
 
   /** Starts or ends the protocol, depending on the state of the core. */
@@ -413,6 +418,12 @@ export class Search implements Part {
   constructor(settings: PartSettings, node: Host) {
     this.#settings = settings;
     this.#node = node;
+  }
+
+  get idleUntil(): number {
+    const { leadership, leaderContact, options } = this.#node.state;
+    if (this.#found.size > 0) return BUSY;
+    return leadership === undefined ? leaderContact + options.electionTimeoutMs : Infinity;
   }
 
   /** Without a leader, the election timer causes turns. */

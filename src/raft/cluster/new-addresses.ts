@@ -28,6 +28,10 @@ export class NewAddresses implements Part {
     this.#node = node;
   }
 
+  get idleUntil(): number {
+    return this.#lookAt;
+  }
+
   onTurn(): void {
     const { members, state } = this.#node;
     if (members.version === this.#version && state.now < this.#lookAt) return;

@@ -21,16 +21,17 @@ import type {
   Transport,
 } from "../interfaces/transport.ts";
 import type { Members } from "./peer-addresses.ts";
+import type { Sleep, Sleeper } from "./sleep.ts";
 
 /** A part, as the node sees it. */
-export interface Part {
+export interface Part extends Partial<Sleeper> {
   readonly messages?: Partial<Handlers>;
-  /** The moment in each turn at which the node calls `onTurn`. */
+  /** The moment in each turn at which the node calls `onTurn`. A part that has `idleUntil` is skipped while it sleeps. */
   readonly moment?: Moment;
   onTurn?(): void;
   /** Called when another member has introduced itself. */
   onPeer?(peer: PeerIdentity): void;
-  /** Called between two calls of `apply`, when the part may capture the state. */
+  /** Called between two calls of `apply`, when the part may capture the state. Not called during the sleep. */
   onIdle?(): void;
   /** Called before the state is replaced by a snapshot or a repair. Work on a captured state must end. */
   onReplacing?(): void;
@@ -55,6 +56,7 @@ export interface Host extends Pick<AnnouncingMember, "read"> {
   readonly raft: Pick<Raft, "state" | "status">;
   readonly state: Readonly<RaftState>;
   readonly members: Members;
+  readonly sleep: Pick<Sleep, "add" | "wake" | "isOver">;
   readonly applier: {
     readonly index: LogIndex;
     capture<Value>(start: () => Promise<Value>, flushes?: boolean): Promise<Value>;
@@ -75,7 +77,7 @@ export interface Host extends Pick<AnnouncingMember, "read"> {
   onPeer(peer: PeerIdentity): void;
   /** Makes this member connect to these instances, in addition to the members in its log. */
   setHints(instances: readonly Member[]): void;
-  /** Schedules a turn, unless one is already scheduled. That turn handles all inputs that arrive before it starts. */
+  /** Ends the sleep, and schedules a turn, unless one is already scheduled. That turn handles all inputs that arrive before it starts. */
   wantTurn(): void;
   /** Makes `stop` wait for this task. If the task fails, the node stops with its error. */
   track(task: Promise<unknown>): void;

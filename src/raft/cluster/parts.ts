@@ -12,6 +12,7 @@ import type { Handlers, Host, Moment, Part, PartSettings } from "./part.ts";
 import { Verifier } from "./verification/verifier.ts";
 import { WallClocks } from "./wall-clocks.ts";
 import type { OpenedStorage } from "../interfaces/storage.ts";
+import type { Sleeper } from "./sleep.ts";
 
 /** The data that the bootstrapper and the verifier have stored before a restart. */
 type Stored = Pick<OpenedStorage, "bootstrap"> & {
@@ -20,6 +21,8 @@ type Stored = Pick<OpenedStorage, "bootstrap"> & {
 
 /** A member without the option `discover` drops these messages. With it, they may arrive at any stage of a bootstrap. */
 const WITHOUT_DISCOVERY = { Presence: ignore, PresenceResponse: ignore, Invitation: ignore };
+
+type ByMoment = Partial<Record<Moment | "never", readonly Part[]>>;
 
 export class Parts {
   readonly clocks: WallClocks;
@@ -33,7 +36,10 @@ export class Parts {
   /** The parts in the order of their turns. */
   readonly #all: readonly Part[];
   /** The same parts by their moments, so that a turn visits each of them once. */
-  readonly #byMoment: Partial<Record<Moment | "never", readonly Part[]>>;
+  readonly #byMoment: ByMoment;
+  /** The same without those that sleep. */
+  readonly #awakeByMoment: ByMoment;
+  readonly #sleep: Host["sleep"];
   /** The parts that can keep the member from serving. They are listed apart, because each client call checks them. */
   readonly #waiting: readonly Part[];
   readonly #handlers: Partial<Handlers>;
@@ -42,6 +48,7 @@ export class Parts {
     const { discover, raft, transport } = settings;
     const { damage, members, snapshots, state } = node;
     this.#id = raft.id;
+    this.#sleep = node.sleep;
     this.clocks = new WallClocks(settings, node);
     this.bootstrapper = new Bootstrapper(settings, node, bootstrap);
     this.space = new Space(settings, node);
@@ -52,6 +59,9 @@ export class Parts {
       moment: "before sending",
       onTurn: () => {
         if (members.onTurn(state)) transport.setPeers(members.peers());
+      },
+      get idleUntil() {
+        return members.idleUntil;
       },
     };
     const { clocks, bootstrapper, space, announcements, discovery, verifier } = this;
@@ -68,7 +78,9 @@ export class Parts {
       damage,
       verifier,
     ];
-    this.#byMoment = Object.groupBy(this.#all, ({ moment }) => moment ?? "never");
+    this.#byMoment = byMoment(this.#all);
+    this.#awakeByMoment = byMoment(this.#all.filter((part) => !canSleep(part)));
+    node.sleep.add(...this.#all.filter(canSleep));
     this.#waiting = this.#all.filter((part) => "waitingFor" in part);
     this.#handlers = {
       ...clocks.messages,
@@ -91,19 +103,28 @@ export class Parts {
   receive(message: PeerMessage): Message | undefined {
     if (!this.#allows(message)) return undefined;
     const handle = this.#handlers[message.type] as ((message: PeerMessage) => void) | undefined;
-    handle?.(message);
-    return handle === undefined ? (message as Message) : undefined;
+    if (handle === undefined) return message as Message;
+    this.#sleep.wake();
+    handle(message);
+    return undefined;
   }
 
   onTurn(moment: Moment): void {
-    for (const part of this.#byMoment[moment] ?? []) part.onTurn?.();
+    const parts = this.#sleep.isOver ? this.#byMoment : this.#awakeByMoment;
+    for (const part of parts[moment] ?? []) part.onTurn?.();
   }
 
   onPeer(peer: PeerIdentity): void {
+    this.#sleep.wake();
     for (const part of this.#all) part.onPeer?.(peer);
   }
 
-  notify(event: "onIdle" | "onReplacing" | "onReplaced"): void {
+  onIdle(): void {
+    if (this.#sleep.isOver) for (const part of this.#all) part.onIdle?.();
+  }
+
+  notify(event: "onReplacing" | "onReplaced"): void {
+    this.#sleep.wake();
     for (const part of this.#all) part[event]?.();
   }
 
@@ -119,6 +140,14 @@ export class Parts {
     if (!this.bootstrapper.allows(message)) return false;
     return message.type !== "AppendEntries" || this.space.canAppend(message.entries);
   }
+}
+
+function byMoment(parts: readonly Part[]): ByMoment {
+  return Object.groupBy(parts, ({ moment }) => moment ?? "never");
+}
+
+function canSleep(part: Part): part is Part & Sleeper {
+  return "idleUntil" in part;
 }
 
 function ignore(): void {}

@@ -21,6 +21,7 @@ import type { LeaderHint } from "../errors.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
 import type { Peer, PeerIdentity, PeerRefusal } from "../interfaces/transport.ts";
 import { addressFrom, isLoopback, isWildcard } from "../util/address.ts";
+import { BUSY } from "./sleep.ts";
 
 /** See `PeerIdentity.revision`. */
 const REVISION = 1;
@@ -94,6 +95,11 @@ export class Members {
     const wasJoining = this.#isJoining;
     this.#isJoining = !this.#isListed && state.now - state.leaderContact < this.#electionTimeoutMs;
     return isChanged || this.#isJoining !== wasJoining;
+  }
+
+  /** See `Sleeper`. A change of the members must be watched until it is committed, and a join until it has ended. */
+  get idleUntil(): number {
+    return this.#current.length > 1 || !this.#isListed ? BUSY : this.#forgetAt;
   }
 
   /** The members in the last configuration. */

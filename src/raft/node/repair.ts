@@ -73,7 +73,6 @@ export class Repairs {
   /** Starts a hand-over or a repair if the state is damaged. */
   onTurn(): void {
     const { state, damage, parts } = this.#node;
-    damage.onTurn();
     const step = damage.nextStep(this.current !== undefined);
     if (step === "repair") {
       const ids = membersOf(configurationOf(state)).map(({ id }) => id);
@@ -268,14 +267,16 @@ export class Damage {
   halt: string | undefined;
   readonly #settings: Settings;
   readonly #state: Readonly<RaftState>;
+  readonly #sleep: Host["sleep"];
   readonly #running: Scope;
   #attempts = 0;
   #triedAt = -Infinity;
   #scrubAt = -Infinity;
 
-  constructor(settings: Settings, state: Readonly<RaftState>) {
+  constructor(settings: Settings, { state, sleep }: Pick<Host, "state" | "sleep">) {
     this.#settings = settings;
     this.#state = state;
+    this.#sleep = sleep;
     this.#running = new Scope(settings.clock);
     // The state machine could not load its data.
     if (this.#cause !== undefined) this.onHalt();
@@ -351,6 +352,7 @@ export class Damage {
   onFound(where: string): void {
     if (!this.isFound && this.#since(this.#triedAt) >= MAX_PAUSE) this.#attempts = 0;
     this.isFound = true;
+    this.#sleep.wake();
     this.#settings.logger.error(`its state is damaged in ${where}, but not its log. ${WAY_OUT}`);
   }
 

@@ -19,6 +19,7 @@ import type { MemberVerdict, Verification } from "../../interfaces/verification.
 import { MISSED } from "./checksum.ts";
 import { verdictFor, verdictOf, withoutKeys, type Finding } from "./verdict.ts";
 import type { Host, PartSettings } from "../part.ts";
+import { BUSY, JUMP_MS } from "../sleep.ts";
 
 /**
  * Durations in election timeouts: how long a member may be silent, how long it may make no progress, and how often the result is resent.
@@ -38,7 +39,7 @@ const SOON_MS = 600_000;
 const ABSENT = "it does not respond";
 
 /** The rest of the node, as far as the leader needs it. */
-export interface CheckHost extends Pick<Host, "state" | "members"> {
+export interface CheckHost extends Pick<Host, "state" | "members" | "sleep"> {
   /** Returns the result of the last check that this member knows of. */
   readonly last: () => Verification | undefined;
   /** Returns the time in milliseconds for which this member has run, without its pauses. */
@@ -76,6 +77,8 @@ export class Checks {
   #nextCallers: Caller[] = [];
   #isWanted = false;
   #sentAt = -Infinity;
+  /** When to look again whether a check is due. */
+  #lookAt = Infinity;
 
   constructor(settings: PartSettings, host: CheckHost) {
     this.#settings = settings;
@@ -85,17 +88,29 @@ export class Checks {
 
   /** Resolves with the result of the next check. This member must lead. */
   verify(): Promise<Verification> {
+    this.#host.sleep.wake();
     return new Promise((resolve, reject) => void this.#nextCallers.push({ resolve, reject }));
   }
 
-  /** Starts or continues a check. Call it after each turn; a leader has at least one turn per heartbeat interval. */
+  /** See `Sleeper`. */
+  get idleUntil(): number {
+    if (!this.#isIdle) return BUSY;
+    if (this.#host.state.leadership === undefined) return Infinity;
+    return Math.min(this.#lookAt, this.#sentAt + this.#timeOf(REPEAT_TIMEOUTS));
+  }
+
+  /** Starts or continues a check. A leader calls it at least once per heartbeat interval. */
   onTurn(): void {
     const { leadership, currentTerm, now } = this.#host.state;
     if (leadership === undefined || currentTerm !== (this.#check?.request.term ?? currentTerm))
       return this.#isIdle
         ? undefined
         : this.end(rejection("RAFT_NOT_LEADER", "the leader has changed"));
-    if (this.#check === undefined && this.#isDue(now)) this.#begin(0);
+    if (this.#check === undefined) {
+      const leftMs = this.#msUntilDue(now);
+      this.#lookAt = now + leftMs - JUMP_MS;
+      if (leftMs <= 0) this.#begin(0);
+    }
     if (this.#check !== undefined) this.#continue(this.#check);
     if (now >= this.#sentAt + this.#timeOf(REPEAT_TIMEOUTS)) this.#announce(this.#host.last());
   }
@@ -134,24 +149,24 @@ export class Checks {
     return this.#check === undefined && this.#nextCallers.length === 0;
   }
 
-  #isDue(now: number): boolean {
-    if (this.#isWanted || this.#nextCallers.length > 0) return true;
+  #msUntilDue(now: number): number {
+    if (this.#isWanted || this.#nextCallers.length > 0) return 0;
     const { clock, verifyEveryMs: everyMs, stateMachine } = this.#settings;
     const last = this.#host.last();
     const suspects =
       last?.outcome === "different"
         ? last.members.filter(({ mismatches }) => mismatches === 1)
         : [];
-    if (suspects.some(({ result }) => result === "differs")) return true;
-    if (last !== undefined && this.#hasLostOneSide(last)) return true;
-    if (everyMs === 0 || stateMachine.records === undefined) return false;
+    if (suspects.some(({ result }) => result === "differs")) return 0;
+    if (last !== undefined && this.#hasLostOneSide(last)) return 0;
+    if (everyMs === 0 || stateMachine.records === undefined) return Infinity;
     const soonMs = Math.min(everyMs, SOON_MS);
-    if (last === undefined) return now >= this.#startedAt + soonMs;
+    if (last === undefined) return this.#startedAt + soonMs - now;
     const isOpen =
       last.outcome === "incomplete" || last.members.some(({ mismatches }) => mismatches === 1);
     // The age is negative if the clock of an earlier leader was ahead. Only a large error makes a check due.
     const ageMs = clock.wallTime() - last.time;
-    return ageMs >= (isOpen ? soonMs : everyMs) || ageMs < -everyMs;
+    return ageMs < -everyMs ? 0 : (isOpen ? soonMs : everyMs) - ageMs;
   }
 
   /** Whether the last result is out of date, because all members that differed, or all members that agreed, have been removed. */

@@ -24,6 +24,7 @@ import { MISSED, Reading } from "./checksum.ts";
 import { currentVerification } from "../../../migrations/names.ts";
 import { describeVerification, isDamaged, verdictFor } from "./verdict.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
+import { BUSY } from "../sleep.ts";
 
 /** Format of the metadata entry in which a durable state saves the last result. So a restart neither ends a quarantine nor delays the next check. */
 const metadataRule = namedFields({ verification: verificationRule, isOwn: trueOrFalse });
@@ -65,6 +66,7 @@ export class Verifier implements Part {
     this.checks = new Checks(settings, {
       state: node.state,
       members: node.members,
+      sleep: node.sleep,
       last: () => this.last,
       awakeMs: () => this.#awakeMs,
       send: (message) => this.#send(message),
@@ -98,8 +100,19 @@ export class Verifier implements Part {
     ];
   }
 
+  get idleUntil(): number {
+    const isReading = this.#reading !== undefined && this.#reading.result === undefined;
+    return isReading || this.#wantsCheck ? BUSY : this.checks.idleUntil;
+  }
+
+  get #wantsCheck(): boolean {
+    const { index, open = null } = this.#wanted;
+    return index > (this.last?.index ?? -1) || open === this.last;
+  }
+
   /** Implements `MachineHost.compare`. */
   cover(index: LogIndex): boolean {
+    this.#node.sleep.wake();
     this.#wanted.index = Math.max(this.#wanted.index, index);
     const { last } = this;
     if (last === undefined || last.index < index) return false;
@@ -130,8 +143,7 @@ export class Verifier implements Part {
     this.#awakeMs += Math.min(now - this.#turnAt, 2 * raft.electionTimeoutMs);
     this.#turnAt = now;
     const isDue = now >= wanted.askedAt + raft.electionTimeoutMs;
-    const isOpen = wanted.index > (this.last?.index ?? -1) || (wanted.open ?? null) === this.last;
-    if (isOpen && leader !== undefined && isDue) {
+    if (this.#wantsCheck && leader !== undefined && isDue) {
       wanted.askedAt = now;
       this.#askForCheck(leader, currentTerm);
     }

@@ -93,6 +93,10 @@ export class Outgoing {
     this.#source = source;
   }
 
+  get isBusy(): boolean {
+    return this.#transfers.size > 0;
+  }
+
   /** Sends the current state to a follower. That state is at least as new as the snapshot that the core names. */
   send(request: SendSnapshot): void {
     this.#begin(request, request);
@@ -183,6 +187,7 @@ export class Outgoing {
     const transfer: Transfer = { peer, term, request, sender: undefined, isPostponed };
     // Replaced first, so that its end is not reported: the core has just asked for another snapshot.
     this.#transfers.set(peer, transfer);
+    this.#node.sleep.wake();
     former?.sender?.end(false);
     // A member whose state is lost or wrong has nothing to send.
     const isWithheld = this.#node.availability.suspension !== undefined && !isChosen;

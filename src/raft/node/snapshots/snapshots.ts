@@ -50,6 +50,11 @@ export class Snapshots implements Part {
     return this.incoming.lostState.waitingFor;
   }
 
+  /** Whether `settle` and `onIdle` have work. */
+  get isBusy(): boolean {
+    return this.outgoing.isBusy || this.incoming.receiver.isBusy || this.stored.hasOthers;
+  }
+
   /** Makes a snapshot due, whatever the policy says. */
   force(): void {
     this.taker.isForced = true;
@@ -97,7 +102,7 @@ export class Snapshots implements Part {
     if (entries.length > 0) this.#takeIfDue();
   }
 
-  /** Ends transfers that the core no longer needs, and drops unused snapshots. Call it after the effects of each turn have begun. */
+  /** Ends transfers that the core no longer needs, and drops unused snapshots. Call it after the effects of a turn have begun. */
   settle(): void {
     this.outgoing.settle();
     this.incoming.settle();

@@ -45,6 +45,11 @@ export class StoredSnapshots {
     return (this.#savedIndex = this.current === id ? lastIncluded.index : this.#savedIndex);
   }
 
+  /** Whether there is a snapshot besides the current one. */
+  get hasOthers(): boolean {
+    return this.#all.size > 1;
+  }
+
   /** Whether the current snapshot includes `index`, and is on disk. */
   isSaved(index: LogIndex): boolean {
     const { id, lastIncluded } = this.#node.state.snapshot;

@@ -48,6 +48,7 @@ test("a leader that runs slow commands asks often enough for the others to go on
       members: { isKnown: () => true, gone: new Set() },
       applier: { index: 1, capture: (start: () => unknown) => start() },
       track: ignore,
+      sleep: { wake: ignore },
       wantTurn: ignore,
       report: ignore,
     };
