@@ -2,8 +2,8 @@
  * Lets the duties that are rarely needed sleep, such as bootstrap, verification, repair and the transfers of snapshots. A turn that only
  * replicates commands or answers reads then skips them. They sleep and wake together, because one can give work to another.
  *
- * They wake at their earliest deadline, and after `wake`. They also wake when the role, the term, the leader, the members or the snapshot
- * changes, and when the wall clock jumps.
+ * They wake at their earliest deadline, and after `wake`. They also wake when the role, the term, the leader, the members, the snapshot or
+ * the grace for a slow leader changes, and when the wall clock jumps.
  */
 
 import { assert } from "../../core/assert.ts";
@@ -20,7 +20,10 @@ export const BUSY: number = -Infinity;
 /** The wall clock can gain this many milliseconds unnoticed. A deadline that depends on it must be earlier by as much. */
 export const JUMP_MS = 10;
 
-type Situation = Pick<RaftState, "role" | "currentTerm" | "leader" | "configurations" | "snapshot">;
+type Situation = Pick<
+  RaftState,
+  "role" | "currentTerm" | "leader" | "configurations" | "snapshot" | "graceMs"
+>;
 
 export class Sleep {
   readonly #state: Readonly<RaftState>;
@@ -63,7 +66,8 @@ export class Sleep {
       state.currentTerm === seen.currentTerm &&
       state.leader === seen.leader &&
       state.configurations === seen.configurations &&
-      state.snapshot === seen.snapshot;
+      state.snapshot === seen.snapshot &&
+      state.graceMs === seen.graceMs;
     if (this.#isWoken || !isSame) this.#until = BUSY;
     this.#isWoken = false;
     if (this.isOver) this.#offset = offset;
@@ -73,9 +77,9 @@ export class Sleep {
 
   /** Call it at the end of each turn. */
   onTurnEnded(): void {
-    const { role, currentTerm, leader, configurations, snapshot, now } = this.#state;
+    const { role, currentTerm, leader, configurations, snapshot, graceMs, now } = this.#state;
     if (now < this.#until) return;
-    this.#seen = { role, currentTerm, leader, configurations, snapshot };
+    this.#seen = { role, currentTerm, leader, configurations, snapshot, graceMs };
     this.#until = this.#deadline;
   }
 

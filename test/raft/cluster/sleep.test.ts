@@ -38,6 +38,7 @@ test.each([
   { leader: undefined },
   { configurations: [] },
   { snapshot: {} },
+  { graceMs: 1 },
 ])("the change %o ends the sleep for one turn", (change) => {
   const { state, turn } = asleep();
   Object.assign(state, change);
