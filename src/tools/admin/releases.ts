@@ -21,14 +21,14 @@ export async function checkRelease(
   if ((await readBackup(path)).stateMachine !== STORE_NAME)
     throw rejection("RAFT_WRONG_CLUSTER", `${path} is no backup of the key-value store`);
   const snapshot = () => chunksIn(path);
-  async function* rowsOf(prefix: string) {
+  async function* pagesOf(prefix: string) {
     for await (const [key, bytes] of recordsOf(snapshot, "keys"))
-      if (key.startsWith(prefix)) yield { key, ...versionedValueCodec.decode(bytes) };
+      if (key.startsWith(prefix)) yield [{ key, ...versionedValueCodec.decode(bytes) }];
       else if (key > prefix) return;
   }
   const check = new Check(
     modules,
-    { record: (await overviewOf(snapshot)).releases, rowsOf },
+    { record: (await overviewOf(snapshot)).releases, pagesOf },
     systemClock,
   );
   await check.changes();

@@ -88,7 +88,8 @@ type Row = VersionedValue & { readonly key: string };
 /** The data to check. */
 export interface Source {
   readonly record: ReleaseRecord;
-  readonly rowsOf: (prefix: string) => AsyncIterable<Row>;
+  /** Yields the rows of a table in pages, because a promise for each row would take a tenth of the time. */
+  readonly pagesOf: (prefix: string) => AsyncIterable<readonly Row[]>;
   /** The code that serves, with the prefixes of its tables that have schemas. A backup has none. */
   readonly leader?: {
     readonly schemas: readonly string[];
@@ -313,7 +314,7 @@ export class Check {
   }
 
   async #hasRows(prefix: string): Promise<boolean> {
-    for await (const _ of this.#source.rowsOf(prefix)) return true;
+    for await (const rows of this.#source.pagesOf(prefix)) if (rows.length > 0) return true;
     return false;
   }
 
@@ -332,42 +333,45 @@ export class Check {
     const scanned = (this.#scanned = { table: label, kind, rows: 0 });
     const coverage: Coverage = { isWhole: true, index: 0 };
     this.#coverage.set(table, coverage);
-    for await (const row of this.#source.rowsOf(prefix)) {
-      if (scanned.rows === maxRows || (scanned.rows > 0 && this.#clock.now() > end)) {
-        coverage.isWhole = false;
-        this.#addLimit(table, `has had time for only ${scanned.rows} rows`);
-        break;
+    scan: for await (const rows of this.#source.pagesOf(prefix))
+      for (const row of rows) {
+        if (scanned.rows === maxRows || (scanned.rows > 0 && this.#clock.now() > end)) {
+          coverage.isWhole = false;
+          this.#addLimit(table, `has had time for only ${scanned.rows} rows`);
+          break scan;
+        }
+        scanned.rows += 1;
+        const { key, value, modifiedIndex } = row;
+        const passed = passedBy(this.#source.record.begun, prefix, modifiedIndex);
+        const found = inspectRow(table, key.slice(prefix.length), value, passed);
+        const sample = { table, key, value, modifiedIndex, passed, found };
+        const data = (found.steps ? undefined : found.data) ?? fromStored(value);
+        if (coverage.index !== undefined)
+          coverage.index = found.steps ? undefined : Math.max(coverage.index, modifiedIndex);
+        const advice =
+          passed < table.migrations.length
+            ? "correct the migration or the row"
+            : INVALID_ROW_ADVICE;
+        if (found.problem !== undefined)
+          this.#add(kind, `a row of ${label} ${found.problem}: ${advice}`, key);
+        else if (shapes.takes(sample, data, summary)) {
+          this.#samples.push(sample);
+          if (kind === "change" || found.defaults?.length) this.#sampledAt = this.#clock.now();
+        }
+        if (kind === "change")
+          this.#checkMigrations(
+            sample,
+            scanned.rows <= REPEATED_ROWS || scanned.rows % REPEAT_EVERY === 0,
+          );
+        if (found.hidden.length > 0)
+          this.#add(
+            "hint",
+            `rows of ${label} have fields that the schema lacks, and keep them: only a migration erases a field`,
+            key,
+          );
+        for (const text of this.#conflictsOf(indexes, sample, data, taken))
+          this.#add(kind, `a row of ${label} ${text}: change or delete it`, key);
       }
-      scanned.rows += 1;
-      const { key, value, modifiedIndex } = row;
-      const passed = passedBy(this.#source.record.begun, prefix, modifiedIndex);
-      const found = inspectRow(table, key.slice(prefix.length), value, passed);
-      const sample = { table, key, value, modifiedIndex, passed, found };
-      const data = (found.steps ? undefined : found.data) ?? fromStored(value);
-      if (coverage.index !== undefined)
-        coverage.index = found.steps ? undefined : Math.max(coverage.index, modifiedIndex);
-      const advice =
-        passed < table.migrations.length ? "correct the migration or the row" : INVALID_ROW_ADVICE;
-      if (found.problem !== undefined)
-        this.#add(kind, `a row of ${label} ${found.problem}: ${advice}`, key);
-      else if (shapes.takes(sample, data, summary)) {
-        this.#samples.push(sample);
-        if (kind === "change" || found.defaults?.length) this.#sampledAt = this.#clock.now();
-      }
-      if (kind === "change")
-        this.#checkMigrations(
-          sample,
-          scanned.rows <= REPEATED_ROWS || scanned.rows % REPEAT_EVERY === 0,
-        );
-      if (found.hidden.length > 0)
-        this.#add(
-          "hint",
-          `rows of ${label} have fields that the schema lacks, and keep them: only a migration erases a field`,
-          key,
-        );
-      for (const text of this.#conflictsOf(indexes, sample, data, taken))
-        this.#add(kind, `a row of ${label} ${text}: change or delete it`, key);
-    }
     if (kind === "change" && scanned.rows > REPEATED_ROWS)
       this.#addLimit(table, "has looked for random results of a migration in only some rows");
     if (shapes.isFull && this.#hasSchema(table))

@@ -153,7 +153,7 @@ export class OwnRelease implements Announcer {
   ): Promise<void> {
     const [clock, startedAt] = [this.#clock, this.#clock.now()];
     this.#checkAt = Infinity;
-    async function* rowsOf(prefix: string) {
+    async function* pagesOf(prefix: string) {
       for (let start: string | undefined = prefix; start !== undefined;) {
         const query = {
           type: "range",
@@ -163,7 +163,7 @@ export class OwnRelease implements Announcer {
           reverse: false,
         };
         const { entries, more } = (await read(query, "local")) as RangeAnswer;
-        yield* entries;
+        yield entries;
         start = more ? `${entries.at(-1)?.key}\0` : undefined;
         await new Promise<void>((resolve) => clock.defer(resolve));
       }
@@ -177,7 +177,7 @@ export class OwnRelease implements Announcer {
         this.modules,
         {
           record: JSON.parse(found?.value as string) as ReleaseRecord,
-          rowsOf,
+          pagesOf,
           leader: { schemas, ask: this.#ask },
         },
         clock,

@@ -312,9 +312,13 @@ test("many defaults and many shapes do not hide a changed default", async () => 
     );
 });
 
-async function* rowsOf(prefix: string) {
-  for (let at = 0; at < 200; at += 1)
-    yield { key: prefix + at, value: toStored({ [`x${at}`]: at }), modifiedIndex: 1 };
+async function* pagesOf(prefix: string) {
+  const row = (at: number) => ({
+    key: prefix + at,
+    value: toStored({ [`x${at}`]: at }),
+    modifiedIndex: 1,
+  });
+  for (let at = 0; at < 200; at += 2) yield [row(at), row(at + 1)];
 }
 
 test.for([
@@ -324,9 +328,11 @@ test.for([
 ] as const)("a check reports its limit: %s", async ([text, value, limitMs]) => {
   const code = shop(table(z.record(z.string(), value)));
 
-  const { findings } = await new Check([code], { record: { begun: [] }, rowsOf }, systemClock).rows(
-    limitMs,
-  );
+  const { findings } = await new Check(
+    [code],
+    { record: { begun: [] }, pagesOf },
+    systemClock,
+  ).rows(limitMs);
 
   expect(findings.at(-1)?.text).toContain(text);
 });
@@ -337,7 +343,7 @@ test("a check reports the limits of a wide row", async () => {
   const value = toStored(Object.fromEntries(names.map((name) => [name, 1])));
   const source = {
     record: { begun: [] },
-    rowsOf: (prefix: string) => Readable.from([{ key: `${prefix}a`, value, modifiedIndex: 1 }]),
+    pagesOf: (prefix: string) => Readable.from([[{ key: `${prefix}a`, value, modifiedIndex: 1 }]]),
     leader: { schemas: [], ask: () => Promise.resolve([]) },
   };
   const code = shop(table(z.object(Object.fromEntries(defaults))));
@@ -566,7 +572,7 @@ test("the dry run of a large table repeats a migration on only some rows, and sa
     value: toStored(ANN),
     modifiedIndex: 1,
   }));
-  const source = { record: { begun: [] }, rowsOf: () => Readable.from(rows) };
+  const source = { record: { begun: [] }, pagesOf: () => Readable.from([rows]) };
 
   const report = await new Check([code], source, systemClock).changes();
 
