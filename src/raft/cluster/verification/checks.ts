@@ -213,7 +213,8 @@ export class Checks {
   #continue(check: Check): void {
     const now = this.#host.awakeMs();
     const configuration = configurationOf(this.#host.state);
-    if (this.#host.state.now >= check.askedAt + this.#timeOf(1)) {
+    // The grace does not stretch this interval. Otherwise, when it ends, members that were not asked would count as silent.
+    if (this.#host.state.now >= check.askedAt + this.#settings.raft.electionTimeoutMs) {
       const isDone = (id: NodeId): boolean => typeof check.findings.get(id) === "object";
       if (hasQuorum(configuration, isDone)) check.majorityAt ??= now;
       const stuckMs = this.#timeOf(STUCK_TIMEOUTS);

@@ -10,7 +10,11 @@ const [PAUSE_MS, GRACE_MS, CHECKSUM_MS, STEP_MS] = [5000, 10_000, 25_000, 100];
 
 const ignore = (): void => undefined;
 
-test("a leader that runs slow commands asks often enough for the others to go on", async () => {
+test.for([
+  ["runs slow commands", { pauseMs: PAUSE_MS, graceMs: GRACE_MS, graceEndsAt: Infinity }],
+  ["has run a slow command", { pauseMs: 0, graceMs: 2 * GRACE_MS, graceEndsAt: 8000 }],
+] as const)("a leader that %s asks often enough for the others to go on", async ([, slow]) => {
+  const load = { graceMs: slow.graceMs };
   const time = { now: 0 };
   const computed = Promise.withResolvers<[]>();
   const inboxes = new Map(IDS.map((id): [string, never[]] => [id, []]));
@@ -19,7 +23,7 @@ test("a leader that runs slow commands asks often enough for the others to go on
   const members = IDS.map((id) => {
     const state = {
       now: 0,
-      graceMs: GRACE_MS,
+      graceMs: load.graceMs,
       leader: "n1",
       currentTerm: 1,
       leadership: id === "n1" ? { progress: new Map() } : undefined,
@@ -29,7 +33,7 @@ test("a leader that runs slow commands asks often enough for the others to go on
     const settings = {
       name: id,
       raft: { id, electionTimeoutMs: 500 },
-      load: { graceMs: GRACE_MS },
+      load,
       verifyEveryMs: 0,
       hooks: {},
       logger: { info: ignore, warn: ignore, error: ignore },
@@ -59,11 +63,12 @@ test("a leader that runs slow commands asks often enough for the others to go on
 
   for (; results.length === 0 && time.now < 4 * CHECKSUM_MS; time.now += STEP_MS) {
     if (time.now >= CHECKSUM_MS) computed.resolve([]);
+    if (time.now >= slow.graceEndsAt) load.graceMs = 0;
     for (const { id, state, verifier } of members) {
-      if (id === "n1" && time.now % (PAUSE_MS + STEP_MS) > STEP_MS) continue;
+      if (id === "n1" && time.now % (slow.pauseMs + STEP_MS) > STEP_MS) continue;
       for (const message of inboxes.get(id)?.splice(0) ?? [])
         verifier.messages[(message as { type: "Verdict" }).type](message);
-      state.now = time.now;
+      Object.assign(state, load, time);
       verifier.onIdle();
       verifier.onTurn();
     }
