@@ -3,7 +3,7 @@
  * replicates commands or answers reads then skips them. They sleep and wake together, because one can give work to another.
  *
  * They wake at their earliest deadline, and after `wake`. They also wake when the role, the term, the leader, the members, the snapshot or
- * the grace for a slow leader changes, and when the wall clock jumps.
+ * the grace for a slow leader changes, and when the wall clock jumps. The driver's timer calls `wake`, too, so a missed event only delays a duty.
  */
 
 import { assert } from "../../core/assert.ts";

@@ -45,7 +45,7 @@ export class Verifier implements Part {
   readonly #settings: PartSettings;
   readonly #node: Host;
   #reading: Reading | undefined;
-  /** See `CheckHost.awakeMs`. `#turnAt` is the time of the last turn. */
+  /** See `CheckHost.awakeMs`. `#turnAt` is the time of the last turn in which this part did not sleep. */
   #awakeMs = 0;
   #turnAt: number;
   /** Whether this member's mismatches in the last result apply to its current state, and not to a state that was replaced. */
