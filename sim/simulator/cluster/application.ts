@@ -96,6 +96,8 @@ export interface Workload<Operation extends ClientOperation> {
   readonly isNeverSilent?: boolean;
   /** Whether `checkEnd` needs a moment at which all members have applied such writes. Default false. */
   readonly endsInAgreement?: boolean;
+  /** Returns the time at which the state of a member has last changed. With it, `checkEnd` runs only when watches have had time to follow. */
+  readonly changedAtUs?: () => number;
   /** Time in milliseconds that `finish` may need, if this is longer than calls usually take. */
   readonly finishMs?: number;
   /** Called when a member has started, before its first turn. */

@@ -147,6 +147,24 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   await checkTransfer(simulation, core, TRANSFER_WITHIN * timeoutUs);
   if (workload.endsInAgreement === true && safety.violation === undefined)
     await checkAgreement(simulation, core, LEADER_WITHIN * timeoutUs);
+  if (safety.violation === undefined) await checkChangesEnd(simulation, core, timeoutUs);
+}
+
+/** `quiet-at-rest`: the state stops changing. A client can still send a command long after its caller has given up. */
+async function checkChangesEnd(
+  simulation: Simulation,
+  core: readonly number[],
+  timeoutUs: number,
+): Promise<void> {
+  const { scheduler, safety } = simulation;
+  const { changedAtUs } = simulation.workload;
+  if (changedAtUs === undefined) return;
+  const hasEnded = await scheduler.run(
+    scheduler.nowUs + CALLS_WITHIN * timeoutUs,
+    () => scheduler.nowUs >= changedAtUs() + timeoutUs && areEqual(simulation, core),
+  );
+  if (!hasEnded && safety.violation === undefined)
+    safety.report("quiet-at-rest", "the state keeps changing without calls", undefined);
 }
 
 /** `calls-answered`: these calls succeed in time. */

@@ -121,6 +121,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
   readonly #newest = { count: 0, version: 1 };
   /** The highest position of a command whose caller has its outcome. */
   #answered = 0;
+  #changedAtUs = 0;
   #world!: WorkloadWorld<DirectCall>;
   #ghost!: Ghost;
 
@@ -147,8 +148,10 @@ export class DefinitionsApplication implements Application<DirectCall> {
     let revision = machine.revision;
     const observe = (index: number): void => {
       const { state, header } = machine;
-      if (revision !== machine.revision && header.version > 0)
+      if (revision !== machine.revision && header.version > 0) {
         this.#model.checkState("same-state", who, state.value, header.version);
+        this.#changedAtUs = this.#world.scheduler.nowUs;
+      }
       revision = machine.revision;
       // A member of another cluster has other entries at the same indexes.
       if (this.#world.nodeAt(slot) !== undefined) this.#counts.set(index, countOf(state.value));
@@ -188,7 +191,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
         look: (who, slot) => void this.#look(who, world.nodeAt(slot)).catch(ignore),
         onBackup: (who, backup) => this.#checkBackup(who, backup),
       });
-    return this.#replicas.workload(world, this.#send);
+    return { ...this.#replicas.workload(world, this.#send), changedAtUs: () => this.#changedAtUs };
   }
 
   checks(ghost: Ghost, { nodes }: Schedule): ApplicationChecks<DirectCall> {
