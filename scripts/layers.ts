@@ -95,7 +95,7 @@ const SIM: Readonly<Record<string, string>> = {
   "main.ts": "worker.ts playground/ simulator/",
 };
 
-/** A feature of the store has a file or a folder for each of its layers, such as `store/locks/state.ts` for `store/state/`. */
+/** A feature of the store has a file or a folder for each of its layers, such as `store/locks/state/` for `store/state/`. */
 const FEATURE = /^src\/store\/(?:keys|leases|locks|watch|modules|releases|jobs)\/(\w+)(?:\/|\.ts$)/;
 
 const isIn = (path: string, name: string): boolean =>

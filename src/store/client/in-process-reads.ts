@@ -4,7 +4,7 @@
  * 1. With a read lease, a cached value that is still current needs no message. A query of a module then runs in the caller's thread.
  * 2. A single linearizable read goes straight to the leader, with the local member's confirmation (`core/read-index.ts`).
  * 3. Otherwise the local member reads the key, after one round trip to the leader if necessary.
- *    Or it confirms the read for a query, which runs in the caller's thread on the member's files (`member/modules/caller-queries.ts`).
+ *    Or it confirms the read for a query, which runs in the caller's thread on the member's files (`modules/member/caller-queries.ts`).
  * 4. If that fails or is slow, the read is sent like that of any other client.
  */
 

@@ -1,6 +1,6 @@
 /**
  * A release describes the code of an instance: the names of its commands, queries, tables and migrations, its indexes and its versions.
- * One release is active, and only it runs commands. `member/releases/plan.ts` says which one.
+ * One release is active, and only it runs commands. `releases/member/plan.ts` says which one.
  *
  * Schemas and the bodies of functions are no part of it. Schema libraries cannot describe all of a schema, and a bundler changes the text
  * of a function without changing its meaning.

@@ -11,7 +11,7 @@ import type { KeyOperation } from "../clients/operation.ts";
 import { isForRandomCommands } from "../clients/random-command.ts";
 import { isCall } from "../../schedule/schedule.ts";
 
-/** The rows of `features/seals.ts`, which has its own check. */
+/** The rows of `features/unique-index-rollout.ts`, which has its own check. */
 export const SEAL_PREFIX = "notary/seals/";
 
 /**

@@ -41,7 +41,7 @@ interface Lease extends LeaseHolder, Pick<GrantLeaseCommand, "ttlMs"> {
   readonly owner?: string;
   /** The name of the operator that was granted the lease. */
   readonly operator?: string;
-  /** The queue that has reserved the workers of this lease to run a suspect job alone; see `jobs/poison-jobs.ts`. */
+  /** The queue that has reserved the workers of this lease to run a suspect job alone; see `jobs/state/poison-jobs.ts`. */
   readonly heldBy?: string | undefined;
   /** Number of keys, lock requests and workers that belong to the lease. */
   readonly references: number;

@@ -1,4 +1,4 @@
-/** The member's side of the queries in the caller's thread (`modules/caller-queries.ts`). */
+/** The member's side of the queries in the caller's thread (`caller-queries.ts`). */
 
 import type { MirrorUpdate, TableFeed, Tables } from "../../../raft/interfaces/tables.ts";
 import type { Module } from "../protocol/define-module.ts";

@@ -1,4 +1,4 @@
-/** The active release, and the migrations that have begun. `member/releases/plan.ts` decides when another release follows. */
+/** The active release, and the migrations that have begun. `releases/member/plan.ts` decides when another release follows. */
 
 import type { StateTable, Tables } from "../../../raft/interfaces/tables.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
