@@ -2,7 +2,7 @@
 
 import { spawn, type ChildProcess } from "node:child_process";
 import { join } from "node:path";
-import { createInterface } from "node:readline";
+import { linesOf } from "../../../src/replicate/definition/snapshot-lines.ts";
 import type { Mutant } from "./mutant.ts";
 
 /** Limits for the search of one mutant. */
@@ -114,7 +114,8 @@ async function runSeeds(
     child.kill("SIGKILL");
   }, left * 1000);
   let stuck = setTimeout(() => child.kill("SIGKILL"), STUCK_AFTER_MS);
-  for await (const line of createInterface({ input: child.stdout })) {
+  // `readline` would also end a line at U+2028, which JSON does not escape.
+  for await (const line of linesOf(child.stdout)) {
     clearTimeout(stuck);
     stuck = setTimeout(() => child.kill("SIGKILL"), STUCK_AFTER_MS);
     const result = seedLine(line);
