@@ -16,6 +16,7 @@ import { restoreBackup } from "../../../src/raft/node/backup-log.ts";
 import type { RaftNode } from "../../../src/raft/node/node.ts";
 import { withClients } from "../../../src/raft/server/with-clients.ts";
 import { isRefusal } from "../../../src/raft/util/refusal.ts";
+import { pause } from "../../../src/raft/util/scope.ts";
 import type {
   Application,
   ApplicationMember,
@@ -52,6 +53,8 @@ const MIN_DURATION_MS = 6000;
 const NOTHING = { count: 0, version: 1 };
 /** The kinds of watches. The first two are local, and the third one follows its client from member to member. */
 const [EACH_COMMAND, ONE_PART, REMOTE] = [0, 1, 2];
+/** Time in milliseconds between two looks of a busy consumer at the state. */
+const BUSY_MS = 100;
 /** The codes with which faults can end any call. */
 const FAULT_CODES = /^RAFT_(TIMEOUT|ABORTED|STOPPED|OVERLOADED|NO_SPACE)$/;
 
@@ -416,6 +419,8 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const seen: Seen = { own: 0, watched: [], ending: 0 };
     this.#seen.set(replica, seen);
     const who = `a watch on ${idOf(slot)}`;
+    const busy = new Rng(this.#program.seed, `busy consumer ${this.#seen.size}`);
+    const busyPpm = busy.pick([0, 0, 300_000, 1_000_000]);
     const watch = async (choice: number): Promise<void> => {
       let least = { ...this.#newest };
       const select = this.#selector(replica, choice);
@@ -432,6 +437,7 @@ export class DefinitionsApplication implements Application<DirectCall> {
           if (choice === ONE_PART) continue;
           this.#checkAnswer(who, value as Answer, least);
           least = value as Answer;
+          if (choice === EACH_COMMAND && busy.chance(busyPpm)) await missChange(replica, least);
         }
       } catch (error) {
         // Only the first value has a time limit.
@@ -551,6 +557,14 @@ interface Before extends Position {
 interface Answer extends Position {
   readonly part: unknown;
   readonly text: string;
+}
+
+/** Keeps the consumer of a watch busy until the state has changed, and the other watches have seen that. */
+async function missChange({ machine, member }: Replica, seen: Position): Promise<void> {
+  const { clock } = member.calls.settings;
+  while (countOf(machine.state.value) === seen.count && machine.version === seen.version)
+    await pause(clock, BUSY_MS);
+  await pause(clock, BUSY_MS);
 }
 
 /** A remote client gets plain data only, so its answer has the query instead of a part of the state. */

@@ -2,8 +2,12 @@
  * `timely-step-down`: nodes give up a role in time. A candidate that hears from the leader of its term becomes a follower (section
  * 5.2). With CheckQuorum (thesis 6.2), a leader that receives no responses from a quorum steps down. Time is measured
  * on the node's own clock. A long pause between two turns proves nothing, so the measurement starts again after it.
+ *
+ * `exclusive-leader-lease`: a leader that has sent `TimeoutNow` has no lease for the rest of its term. That message can arrive at any later
+ * time, and the votes that it starts ignore all promises.
  */
 
+import { hasLeaderLease } from "../../../src/core/lease.ts";
 import type { RaftState } from "../../../src/core/state.ts";
 import type { NodeId, Term } from "../../../src/core/types.ts";
 import type { PeerMessage } from "../../../src/raft/interfaces/transport.ts";
@@ -69,6 +73,10 @@ export class AuthorityChecks {
     elapsedMs: number,
   ): void {
     const { options, currentTerm } = state;
+    if (this.#ghost.handedOver.has(currentTerm) && hasLeaderLease(state, state.now)) {
+      const text = `${this.#view.id} holds a leader lease, although it has asked another member to take over term ${currentTerm}`;
+      this.#ghost.report("exclusive-leader-lease", text, this.#view.slot);
+    }
     this.#silentMs += elapsedMs;
     for (const message of arrived) {
       const isResponse = message.type.endsWith("Response");

@@ -66,6 +66,8 @@ export class GoldenLog {
 export class Ghost {
   readonly golden: GoldenLog = new GoldenLog();
   readonly leaders: Map<Term, NodeId> = new Map();
+  /** The terms whose leader has asked another member to take over. */
+  readonly handedOver: Set<Term> = new Set();
   /** All configuration entries that were ever in a log. */
   readonly configurations: ConfigurationEntry[] = [];
   /** The requests of the operator that may change the members, because they were not rejected. */

@@ -76,6 +76,8 @@ export class MessageChecks {
       case "Heartbeat":
         this.#repetition.onHeartbeat(view, message);
         return this.#checkCommit(view, message.leaderCommit);
+      case "TimeoutNow":
+        return void this.#ghost.handedOver.add(message.term);
       case "ReadIndexResponse":
         return this.#checkCommit(view, Math.max(message.index, message.leaderCommit));
       case "AppendEntriesResponse":

@@ -22,10 +22,12 @@ import { checkWakeUps } from "./checks/wake-ups.ts";
 import { StoreWorkload } from "./clients/workload.ts";
 import { FEATURES } from "./features/features.ts";
 import { notaryFor } from "./features/unique-index-rollout.ts";
+import { RefusedRetries } from "./refused-retries.ts";
 import type { ExtendedMachine } from "../../../src/raft/interfaces/hooks/hooks.ts";
 
 export const kvApplication: Application<KeyOperation> = {
-  member: ({ schedule, limits, scheduler, slot, clock, store, report, excuses }) => {
+  member: (place) => {
+    const { schedule, limits, scheduler, slot, clock, store, report, excuses } = place;
     // An upgraded cluster refuses to add a node with the old build.
     const isInitial = scheduler.nowUs === 0 && slot < (schedule.initialMembers ?? schedule.nodes);
     const isUpgraded = schedule.upgrades === true && !isInitial;
@@ -51,9 +53,14 @@ export const kvApplication: Application<KeyOperation> = {
     const restore = member.stateMachine.restore.bind(member.stateMachine);
     member.stateMachine.restore = (...given) => (takeEntries(), restore(...given));
     if (report && excuses) checkWakeUps(member.stateMachine, clock, excuses, report);
+    const retries = new RefusedRetries(place, member.stateMachine);
     const recorded = withDeliveries({
       ...member,
-      onClient: (host, connection) => reportingErrors(member.onClient(host, connection), clock),
+      onClient(host, connection) {
+        const server = member.onClient(host, connection);
+        retries.onClient(host, connection, server);
+        return reportingErrors(server, clock);
+      },
     });
     const { announcer } = (member.stateMachine as ExtendedMachine).raftHooks ?? {};
     return {
