@@ -98,6 +98,8 @@ export interface Workload<Operation extends ClientOperation> {
   readonly endsInAgreement?: boolean;
   /** Returns the time at which the state of a member has last changed. With it, `checkEnd` runs only when watches have had time to follow. */
   readonly changedAtUs?: () => number;
+  /** Checks what a later write would repair. Called when the nodes have agreed, and had no fault since, for an election timeout. */
+  readonly checkIdle?: () => void;
   /** Time in milliseconds that `finish` may need, if this is longer than calls usually take. */
   readonly finishMs?: number;
   /** Called when a member has started, before its first turn. */

@@ -92,6 +92,7 @@ async function failFollower(drill: Drill): Promise<void> {
   const situation = `n${follower + 1} ${fault?.text ?? "was down"} for a while`;
   await drill.agree(`${situation}, and no client has written since: `);
   await scheduler.run(scheduler.nowUs + 1000 * options.electionTimeoutMs);
+  workload.checkIdle?.();
 
   // A crash or a restart changes the shares of the releases. If another one becomes active, the leader hands over.
   const releaseAt = (slot: number) => simulation.processes[slot]?.release;

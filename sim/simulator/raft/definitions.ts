@@ -55,6 +55,8 @@ const NOTHING = { count: 0, version: 1 };
 const [EACH_COMMAND, ONE_PART, REMOTE] = [0, 1, 2];
 /** Time in milliseconds between two looks of a busy consumer at the state. */
 const BUSY_MS = 100;
+/** Time in milliseconds within which a local watch yields a change, even to a busy consumer. */
+const IDLE_MS = 4 * BUSY_MS;
 /** The codes with which faults can end any call. */
 const FAULT_CODES = /^RAFT_(TIMEOUT|ABORTED|STOPPED|OVERLOADED|NO_SPACE)$/;
 
@@ -194,7 +196,16 @@ export class DefinitionsApplication implements Application<DirectCall> {
         look: (who, slot) => void this.#look(who, world.nodeAt(slot)).catch(ignore),
         onBackup: (who, backup) => this.#checkBackup(who, backup),
       });
-    return { ...this.#replicas.workload(world, this.#send), changedAtUs: () => this.#changedAtUs };
+    const checkIdle = (): void => {
+      if (scheduler.nowUs < this.#changedAtUs + 1000 * IDLE_MS) return;
+      for (const [replica, { watched: last }] of this.#seen)
+        if (this.#replicas.of(world.nodeAt(replica.slot)) === replica)
+          // A remote watch, or one without a first value, can still wait for a connection.
+          for (const choice of this.#watches.filter((each) => each !== REMOTE && last[each]))
+            this.#checkWatch(`${idOf(replica.slot)} after a drill`, replica, choice);
+    };
+    const changedAtUs = (): number => this.#changedAtUs;
+    return { ...this.#replicas.workload(world, this.#send), changedAtUs, checkIdle };
   }
 
   checks(ghost: Ghost, { nodes }: Schedule): ApplicationChecks<DirectCall> {
@@ -480,24 +491,26 @@ export class DefinitionsApplication implements Application<DirectCall> {
     seen.ending -= 1;
   }
 
-  #checkRest({ machine, slot }: Replica, { watched: last, waitsForVersion, ending }: Seen): void {
-    const [{ state, version }, who] = [machine, `${idOf(slot)} at the end`];
+  #checkRest(replica: Replica, { waitsForVersion, ending }: Seen): void {
+    const [{ state, version }, who] = [replica.machine, `${idOf(replica.slot)} at the end`];
     this.#checkAnswer(who, this.#select(who, state.value, version, 0), this.#model);
     if (read(state.value, "dueAt") !== undefined)
       this.#report("work-finishes", `${who} has a command that whileLeading has never proposed`);
     if (waitsForVersion === true && version === 2)
       this.#report("queries-wake", `${who} still waits for version 2`);
     if (ending > 0) this.#report("consistent-watches", `${who} has a watch that does not end`);
-    for (const choice of this.#watches) {
-      const expected = describeValue(
-        watched(choice, this.#select(who, state.value, version, choice)),
-      );
-      if (last[choice] !== expected)
-        this.#report(
-          "consistent-watches",
-          `${who} has last watched ${differenceOf(last[choice] ?? "nothing", expected)}`,
-        );
-    }
+    for (const choice of this.#watches) this.#checkWatch(who, replica, choice);
+  }
+
+  /** Checks that a watch has yielded the present value. */
+  #checkWatch(who: string, replica: Replica, choice: number): void {
+    const { state, version } = replica.machine;
+    const last = this.#seen.get(replica)?.watched[choice] ?? "nothing";
+    const expected = describeValue(
+      watched(choice, this.#select(who, state.value, version, choice)),
+    );
+    if (last !== expected)
+      this.#report("consistent-watches", `${who} has last watched ${differenceOf(last, expected)}`);
   }
 
   /** Restores a snapshot twice, and compares it with the model. Then a comparison must tell the two apart if one of them was edited. */

@@ -84,6 +84,8 @@ export class MessageChecks {
         if (message.success) this.#checkAcknowledged(view, message.matchIndex);
         return;
       case "InstallSnapshotResponse":
+        // A snapshot compares no logs, so only committed entries are known to match.
+        this.#checkCommit(view, message.matchIndex);
         return this.#checkAcknowledged(view, message.matchIndex);
       default:
         return undefined;

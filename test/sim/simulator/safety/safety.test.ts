@@ -335,6 +335,16 @@ describe("checks of messages", () => {
     expect(properties()).toEqual(["well-formed-messages", "well-formed-messages"]);
   });
 
+  test("an answer to a snapshot that names an uncommitted entry violates well-formed-messages", () => {
+    const checks = new MessageChecks(ghost);
+    durableStates[0]?.apply(batch(1, undefined, [put(1, 1, "a")], 0));
+    const answer = { type: "InstallSnapshotResponse", from: "n1", to: "n2", term: 1 } as const;
+    checks.onSend({ ...answer, matchIndex: 0 });
+    expect(properties()).toEqual([]);
+    checks.onSend({ ...answer, matchIndex: 1 });
+    expect(properties()).toEqual(["well-formed-messages"]);
+  });
+
   test("an append that follows an unknown entry violates well-formed-messages at the end of the step", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(2, undefined, [], 0));
