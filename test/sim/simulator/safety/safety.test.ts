@@ -337,7 +337,7 @@ describe("checks of messages", () => {
 
   test("an answer to a snapshot that names an uncommitted entry violates well-formed-messages", () => {
     const checks = new MessageChecks(ghost);
-    durableStates[0]?.apply(batch(1, undefined, [put(1, 1, "a")], 0));
+    durableStates[0]?.apply(batch(1, undefined, [put(1, 1, "a")], 1));
     const answer = { type: "InstallSnapshotResponse", from: "n1", to: "n2", term: 1 } as const;
     checks.onSend({ ...answer, matchIndex: 0 });
     expect(properties()).toEqual([]);
