@@ -1,6 +1,6 @@
 /** Generates a schedule from a seed. The same seed and profile always give the same schedule, on every JavaScript engine. */
 
-import { generateForDefinitions } from "../raft/definitions.ts";
+import { generateForDefinitions } from "../raft/definitions/generate.ts";
 import { generateForMistakes } from "../raft/mistakes.ts";
 import { withDeployment } from "../schedule/deployment.ts";
 import { withOtherOptions } from "../schedule/different-options.ts";

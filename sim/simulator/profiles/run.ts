@@ -4,7 +4,7 @@ import type { Outcome, SimulationHooks } from "../cluster/outcome.ts";
 import { runApplication } from "../cluster/run.ts";
 import { runSchedule } from "../store/run.ts";
 import { raftApplication } from "../raft/application.ts";
-import { DefinitionsApplication } from "../raft/definitions.ts";
+import { DefinitionsApplication } from "../raft/definitions/application.ts";
 import { MistakesApplication } from "../raft/mistakes.ts";
 import type { Schedule } from "../schedule/schedule.ts";
 
