@@ -3,6 +3,7 @@
  * notice for long. Among random faults, such a mistake stays hidden: the next fault or the next write repairs it.
  *
  * - A follower fails for a while, and may be told that its leader is gone. The leader stays (`stable-leader`), and the follower catches up although no client writes (`members-converge`).
+ *   So do the watches of a definition (`consistent-watches`).
  * - The links of the leader lose large messages, or one kind of message, for good. The others go on without it (`calls-answered`).
  */
 

@@ -150,7 +150,7 @@ async function checkLiveness(simulation: Simulation, core: readonly number[]): P
   if (safety.violation === undefined) await checkChangesEnd(simulation, core, timeoutUs);
 }
 
-/** `quiet-at-rest`: the state stops changing. A client can still send a command long after its caller has given up. */
+/** `quiet-at-rest`: the state stays unchanged for `timeoutUs`. A client can still send a command long after its caller has given up. */
 async function checkChangesEnd(
   simulation: Simulation,
   core: readonly number[],
@@ -159,12 +159,12 @@ async function checkChangesEnd(
   const { scheduler, safety } = simulation;
   const { changedAtUs } = simulation.workload;
   if (changedAtUs === undefined) return;
-  const hasEnded = await scheduler.run(
-    scheduler.nowUs + CALLS_WITHIN * timeoutUs,
-    () => scheduler.nowUs >= changedAtUs() + timeoutUs && areEqual(simulation, core),
-  );
-  if (!hasEnded && safety.violation === undefined)
-    safety.report("quiet-at-rest", "the state keeps changing without calls", undefined);
+  const isUnchanged = (): boolean => scheduler.nowUs >= changedAtUs() + timeoutUs;
+  const untilUs = scheduler.nowUs + CALLS_WITHIN * timeoutUs;
+  const hasEnded = await scheduler.run(untilUs, () => isUnchanged() && areEqual(simulation, core));
+  if (hasEnded || safety.violation !== undefined) return;
+  if (isUnchanged()) reportDifference(simulation, core);
+  else safety.report("quiet-at-rest", "the state keeps changing without calls", undefined);
 }
 
 /** `calls-answered`: these calls succeed in time. */
@@ -230,9 +230,12 @@ export async function checkAgreement(
   const { scheduler, safety } = simulation;
   const untilUs = scheduler.nowUs + withinUs + backlog(simulation, core) * ENTRY_WITHIN_US;
   const agreed = await scheduler.run(untilUs, () => areEqual(simulation, core));
-  if (agreed || safety.violation !== undefined) return;
+  if (!agreed && safety.violation === undefined) reportDifference(simulation, core, situation);
+}
+
+function reportDifference(simulation: Simulation, core: readonly number[], situation = ""): void {
   const text = `${situation}${names(core)} did not reach the same state: ${stateText(simulation, core)}`;
-  safety.report("members-converge", text, undefined);
+  simulation.safety.report("members-converge", text, undefined);
 }
 
 /**

@@ -84,8 +84,7 @@ export class MessageChecks {
         if (message.success) this.#checkAcknowledged(view, message.matchIndex);
         return;
       case "InstallSnapshotResponse":
-        // A snapshot compares no logs, so only committed entries are known to match.
-        this.#checkCommit(view, message.matchIndex);
+        this.#checkSnapshotAnswer(view, message.matchIndex);
         return this.#checkAcknowledged(view, message.matchIndex);
       default:
         return undefined;
@@ -247,6 +246,15 @@ export class MessageChecks {
       `${view.id} acknowledges entries up to ${matchIndex}, but its disk ends at ${lastIndex}`,
       view.slot,
     );
+  }
+
+  /** A snapshot compares no logs, so only committed entries are known to match. */
+  #checkSnapshotAnswer(view: NodeView, matchIndex: number): void {
+    const committed = this.#ghost.golden.termAt(matchIndex);
+    const own = view.durable.termAt(matchIndex) ?? committed;
+    if (committed === undefined ? this.hasCommitted(view, matchIndex) : own === committed) return;
+    const text = `${view.id} answers a snapshot with its entry ${matchIndex}, which is not committed`;
+    this.#ghost.report("well-formed-messages", text, view.slot);
   }
 
   #checkAppend(view: NodeView, { entries, prevLog, term, leaderCommit }: AppendEntries): void {

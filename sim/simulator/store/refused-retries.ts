@@ -1,6 +1,7 @@
 /**
  * Loses the answers to some writes, and lets their retries meet a full disk. A client must then neither report a write as rejected nor send
  * it under another number. The faults alone would need a broken connection and a disk that fills up within the same second.
+ * The leader submits the calls of modules itself, so these are refused, but keep their answers.
  */
 
 import { decodeSessionCommand } from "../../../src/raft/codec/sessions.ts";

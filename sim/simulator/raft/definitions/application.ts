@@ -63,7 +63,11 @@ export class DefinitionsApplication implements Application<DirectCall> {
     const member = this.#context.replicas.member(place, code);
     const machine = this.#context.replicas.machines.get(slot) as Machine;
     const restore = machine.restore.bind(machine);
-    machine.restore = (chunks) => restore(chunks).then(() => this.#reads.checkView(machine, slot));
+    machine.restore = (chunks) =>
+      restore(chunks).then(() => {
+        this.#watches.onChange();
+        this.#reads.checkView(machine, slot);
+      });
     let revision = machine.revision;
     const observe = (index: number): void => {
       const { state, header } = machine;

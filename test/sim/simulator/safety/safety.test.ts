@@ -345,6 +345,17 @@ describe("checks of messages", () => {
     expect(properties()).toEqual(["well-formed-messages"]);
   });
 
+  test("an answer to a snapshot that names a replaced entry violates well-formed-messages", () => {
+    const checks = new MessageChecks(ghost);
+    durableStates[0]?.apply(batch(2, undefined, [put(1, 1, "a"), put(2, 1, "b")], 2));
+    commit(put(1, 1, "a"), put(2, 2, "c"));
+    const answer = { type: "InstallSnapshotResponse", from: "n1", to: "n2", term: 2 } as const;
+    checks.onSend({ ...answer, matchIndex: 1 });
+    expect(properties()).toEqual([]);
+    checks.onSend({ ...answer, matchIndex: 2 });
+    expect(properties()).toEqual(["well-formed-messages"]);
+  });
+
   test("an append that follows an unknown entry violates well-formed-messages at the end of the step", () => {
     const checks = new MessageChecks(ghost);
     durableStates[0]?.apply(batch(2, undefined, [], 0));
