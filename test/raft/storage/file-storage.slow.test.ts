@@ -206,12 +206,12 @@ test("a write to a closed file rejects with RAFT_STORAGE_FAILED and its name", a
   });
 });
 
-/** Returns a list to which the path of each file and folder is added when it is synced, until the test ends. */
-function syncedPaths(): string[] {
-  const paths: string[] = [];
+/** Returns a list to which the result of `describeFile` is added for each sync of a file or folder, until the test ends. */
+function onEachSync<Value>(describeFile: (fd: number) => Value): Value[] {
+  const values: Value[] = [];
   const { fsync } = fs;
   const spy = vi.spyOn(fs, "fsync").mockImplementation((fd, done) => {
-    paths.push(fs.readlinkSync(`/proc/self/fd/${fd}`));
+    values.push(describeFile(fd));
     fsync(fd, done);
   });
   syncBuiltinESMExports();
@@ -219,8 +219,22 @@ function syncedPaths(): string[] {
     spy.mockRestore();
     syncBuiltinESMExports();
   });
-  return paths;
+  return values;
 }
+
+const syncedPaths = () => onEachSync((fd) => fs.readlinkSync(`/proc/self/fd/${fd}`));
+
+test("a large backup goes to the disk in steps of about 8 MiB, so that no sync holds up a member's log", async () => {
+  const small = await readBackup(join(import.meta.dirname, "../../formats/0.4.0/quorate.backup"));
+  const chunks = Readable.from(Array.from({ length: 30 }, () => new Uint8Array(MIB)));
+  const synced = onEachSync((fd) => fs.fstatSync(fd));
+
+  const size = await writeBackup(join(folder, "backup"), { ...small, chunks });
+
+  const sizes = synced.filter((each) => each.isFile()).map((each) => each.size);
+  expect(sizes.map((bytes) => Math.floor(bytes / MIB))).toEqual([8, 16, 24, 30]);
+  expect(sizes.at(-1)).toBe(size);
+});
 
 test("a log and a backup are written if file handles cannot sync, as under Yarn's Plug'n'Play", async () => {
   const handle = await open(folder);
