@@ -16,10 +16,11 @@ import {
   type FileHandle,
 } from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
-import { tmpdir } from "node:os";
+import { constants, tmpdir } from "node:os";
 import { join, relative } from "node:path";
 import { createInterface } from "node:readline";
 import { Readable } from "node:stream";
+import { getSystemErrorName } from "node:util";
 import { afterEach, beforeEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { Metrics } from "../../../src/raft/util/metrics.ts";
 import { readBackup, writeBackup } from "../../../src/raft/storage/backup-file.ts";
@@ -193,7 +194,7 @@ describe("small writes (only Linux: needs O_DSYNC)", () => {
   });
 });
 
-test("a write to a closed file rejects with RAFT_STORAGE_FAILED and its name", async () => {
+test("a write to a closed file rejects with the code of the system and its name", async () => {
   const files = new FileFolder(folder, { inlineWrites: true });
   opened.push(files);
   await files.open();
@@ -201,7 +202,7 @@ test("a write to a closed file rejects with RAFT_STORAGE_FAILED and its name", a
   const file = await files.openFile("log/some");
   await file.close();
   await expect(file.write(Buffer.of(1), 0)).rejects.toMatchObject({
-    code: "RAFT_STORAGE_FAILED",
+    code: "ERR_OUT_OF_RANGE",
     message: expect.stringContaining("some"),
   });
 });
@@ -249,6 +250,26 @@ test("a log and a backup are written if file handles cannot sync, as under Yarn'
   await create(join(folder, "data")).open(identity);
 
   expect(await writeBackup(join(folder, "backup"), backup)).toBeGreaterThan(0);
+});
+
+test.each(["ENOSPC", "EDQUOT"])("a chunk of a snapshot that meets %s fails alone", async (name) => {
+  const storage = create();
+  await storage.open(identity);
+  // Node has no code for some numbers, such as that of EDQUOT.
+  const errno = -constants.errno[name];
+  const error = Object.assign(new Error("no room"), { errno, code: getSystemErrorName(errno) });
+  const [chunk, move] = [Buffer.alloc(4096, "chunk"), Reflect.get(FileThread.prototype, "move")];
+  const writes = vi.spyOn(FileThread.prototype, "move").mockImplementation(function (...given) {
+    return Buffer.from(given[2]).includes(chunk) ? Promise.reject(error) : move.apply(this, given);
+  });
+  onTestFinished(() => writes.mockRestore());
+
+  const staged = storage.stageChunk("s", 0, chunk);
+
+  await expect(staged).rejects.toMatchObject({ code: "RAFT_NO_SPACE" });
+  await storage.dropSnapshot("s");
+  await storage.write(write(1, { hardState: hard(1, "a"), entries: commands(1, 3) }));
+  expect(await storage.readEntries({ from: 1, to: 3, maxBytes: 1000 })).toHaveLength(3);
 });
 
 describe("names of files (only Linux: needs /proc)", () => {

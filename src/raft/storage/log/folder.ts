@@ -24,7 +24,7 @@ export interface LogFile {
 
 /**
  * A folder with the files of one log. `create`, `rename` and `remove` change names, and a crash can undo such a change until a
- * later `sync` has resolved.
+ * later `sync` has resolved. A failed call of the folder or of a file rejects with the `code` of the system, such as `ENOSPC`.
  */
 export interface LogFolder {
   /** Creates the folder if necessary, and locks it. Rejects with `RAFT_DATA_IN_USE` if it is in use. */
