@@ -54,6 +54,9 @@ export function liveness(stoppedWith?: string): Answer {
   return { code: 503, text: `stopped: ${stoppedWith}\n` };
 }
 
+/** The answer to `/readyz` once a service has called `close`. Its calls fail, although its member may still wait for a successor. */
+export const CLOSING: Answer = { code: 503, text: "not ready: it is closing\n" };
+
 /** Returns the handler for these `paths`, whose functions must not reject. @internal */
 export function healthHandler(clock: Clock, paths: Paths): HealthHandler {
   const handler = handlerOf((exchange) => respond(clock, paths, exchange));

@@ -126,8 +126,8 @@ async function addressAlone(data: string | undefined): Promise<string> {
 }
 
 /**
- * Finds a free port, because a member must know its address before it listens. If another program takes the port first, the start is
- * retried.
+ * Finds a free port, because a member must know its address before it listens. If another program takes the port first, `embed` starts
+ * again, and `replicate` rejects with `RAFT_ADDRESS_IN_USE`.
  */
 async function freePort(wanted: number): Promise<number> {
   // Without `exclusive`, all workers of `node:cluster` would get the same port, and their primary would hold it.

@@ -19,7 +19,7 @@ import { anything, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { serviceLogger } from "../../raft/util/logging.ts";
 import { pause } from "../../raft/util/scope.ts";
 import { DefinitionCalls, MemberCalls, stoppedBy } from "./calls.ts";
-import { healthHandler, liveness, readiness } from "../../raft/util/http-responses.ts";
+import { CLOSING, healthHandler, liveness, readiness } from "../../raft/util/http-responses.ts";
 import { refusalToLeave, withIdentity, withOwnAddress } from "./identity.ts";
 import { limitOfClose, serviceSettingsOf } from "./options.ts";
 import type { ReplicateOptions, ServiceSettings } from "./options.ts";
@@ -157,7 +157,11 @@ function replicaOf(
   node.on("error", (error) => {
     if (fatal() && isUnheard()) throw error;
   });
-  const paths = { "/healthz": () => liveness(fatal()?.code), "/readyz": readiness(() => node) };
+  const ready = readiness(() => node);
+  const paths = {
+    "/healthz": () => liveness(fatal()?.code),
+    "/readyz": () => (isClosing ? CLOSING : ready()),
+  };
   const close = async (options?: Pick<CallOptions, "timeoutMs">): Promise<void> => {
     const limit = limitOfClose(options);
     isClosing = true;

@@ -5,7 +5,7 @@ import { buffer } from "node:stream/consumers";
 import { isDeepStrictEqual } from "node:util";
 import type { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
-import { healthHandler, liveness } from "../../raft/util/http-responses.ts";
+import { CLOSING, healthHandler, liveness } from "../../raft/util/http-responses.ts";
 import type { Answer, HealthHandler } from "../../raft/util/http-responses.ts";
 import { pause, Scope } from "../../raft/util/scope.ts";
 import { sharedWork } from "../util/shared-work.ts";
@@ -22,6 +22,7 @@ interface Supervised {
   readonly info: StoreMemberInfo | undefined;
   readonly failure: RaftError | undefined;
   readonly stoppedWith: string | undefined;
+  readonly isClosing: boolean;
 }
 
 export type Ask = (path: string) => Promise<Answer>;
@@ -41,7 +42,7 @@ export function handlerFor(supervisor: Supervised, ask: Ask): HealthHandler {
   return healthHandler(systemClock, {
     // A service whose member is just moving to another process must not be restarted.
     "/healthz": () => liveness(supervisor.stoppedWith),
-    "/readyz": () => ask("/readyz"),
+    "/readyz": () => (supervisor.isClosing ? CLOSING : ask("/readyz")),
     "/metrics": sharedMetrics(supervisor),
   });
 }

@@ -1,6 +1,6 @@
 /** `replicate`, with real folders and sockets, and with a storage and a transport in memory. */
 
-import { expect, expectTypeOf, onTestFinished, test } from "vitest";
+import { expect, expectTypeOf, onTestFinished, test, vi } from "vitest";
 import { z } from "zod";
 import { MemberClient, TcpClientLink } from "../../../src/raft/client/index.ts";
 import { createSecret, createToken } from "../../../src/raft/transport/tokens.ts";
@@ -81,6 +81,20 @@ test("a cluster of one keeps its data after an exception in a command and a chan
   expect(await second.read()).toEqual({ total: 10 });
   expect([await statusOf(first, "/readyz"), await statusOf(second, "/readyz")]).toEqual([503, 200]);
   await expect(first.read()).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+});
+
+test("a service is not ready from the call of close on, although its member still runs", async () => {
+  const counter = await start({ data: await temporaryFolder() });
+  await counter.ready();
+  const left = Promise.withResolvers<void>();
+  vi.spyOn(counter.node, "leave").mockReturnValue(left.promise);
+
+  const closed = counter.close();
+
+  const statuses = [await statusOf(counter, "/readyz"), await statusOf(counter, "/healthz")];
+  left.resolve();
+  await closed;
+  expect(statuses).toEqual([503, 200]);
 });
 
 test("a cluster of one grows to three with its data, and goes on after a close", async () => {

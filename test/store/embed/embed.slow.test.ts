@@ -30,6 +30,19 @@ describe("the member of a folder", () => {
     }
   });
 
+  test("a service is not ready from the call of close on, although the member of its folder still runs", async () => {
+    const data = await temporaryFolder();
+    const [first, second] = [await start({ data }), await start({ data })];
+    await second.ready();
+
+    const closed = second.close();
+
+    const answers = await Promise.all([ask(second, "/readyz"), ask(second, "/healthz")]);
+    await closed;
+    expect(answers).toEqual(["503 not ready: it is closing\n", "200 ok\n"]);
+    expect(await ask(first, "/readyz")).toBe("200 ready\n");
+  });
+
   test("its handler does not ask the member for each request for expensive metrics", async () => {
     const db = await start({ data: await temporaryFolder() });
     await db.ready();
