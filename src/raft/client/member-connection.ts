@@ -10,6 +10,7 @@ import { statusFrom, type RemoteStatus } from "../protocol/status.ts";
 import { pause } from "../util/scope.ts";
 import { ClientConnection } from "./connection.ts";
 import type { ClientSettings } from "./options.ts";
+import { readOnce } from "../util/read-once.ts";
 
 /** Time in milliseconds between attempts to reach the leader directly while the client is connected through a relay. */
 const DIRECT_EVERY_MS = 10_000;
@@ -92,7 +93,7 @@ export class MemberConnection {
         term: naturalFrom(term),
         time: naturalFrom(time),
         logBytes: naturalFrom(logBytes),
-        chunks: this.#chunks(),
+        chunks: readOnce(this.#chunks(), () => this.close()),
       };
     } catch (error) {
       this.close();

@@ -13,6 +13,7 @@ import { isRaftError, RaftError, rejection } from "../errors.ts";
 import type { CapturedState, StateMachine } from "../interfaces/state-machine.ts";
 import { MAX_CHUNK_BYTES, type Storage } from "../interfaces/storage.ts";
 import type { ExtendedMachine } from "../interfaces/hooks/hooks.ts";
+import { readOnce } from "../util/read-once.ts";
 
 type Batches = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>;
 type Content = Pick<CapturedState, "chunks" | "logBytes">;
@@ -70,10 +71,7 @@ export async function withEntries(
       await source.close();
     }
   }
-  const all = joined();
-  // Closes the source explicitly, because `return` skips the `finally` of a generator that has not started.
-  const steps = { next: () => all.next(), return: () => source.close().then(() => all.return()) };
-  return { ...captured, index, time, logBytes, chunks: { [Symbol.asyncIterator]: () => steps } };
+  return { ...captured, index, time, logBytes, chunks: readOnce(joined(), source.close) };
 }
 
 /**

@@ -1,7 +1,8 @@
 /** A user's own tool for its own state machine, with nothing but the exports of the package. */
 
+import { stat } from "node:fs/promises";
 import { join } from "node:path";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import {
   bootstrapCluster,
   readBackup,
@@ -55,6 +56,57 @@ test("a backup of a member becomes a new cluster, but never replaces the data in
 
   expect(await readLog(old, { limit: 10 })).toEqual(before);
   expect(await addAt(address, join(folder, "new"))).toMatchObject({ total: 10 });
+});
+
+test("a backup that cannot be written lets the member begin another one", async () => {
+  const { folder, address } = await given();
+  await using member = MemberClient.connect(address);
+  const backup = { ...(await member.backup()), createdAt: 0 };
+
+  await expect(writeBackup(join(folder, "missing", "backup"), backup)).rejects.toMatchObject({
+    code: "RAFT_STORAGE_FAILED",
+  });
+
+  // The member learns of the end through the closed connection.
+  const next = await vi.waitFor(() => member.backup(), { timeout: 10_000 });
+  const file = join(folder, "backup");
+  await writeBackup(file, { ...next, createdAt: 0 });
+  expect(await readBackup(file)).toMatchObject({ index: next.index });
+});
+
+test("a captured state that is written twice is refused, instead of becoming an empty backup", async () => {
+  const { folder, address, old, node } = await given();
+  await using member = MemberClient.connect(address);
+  const writeTwice = async (captured) => {
+    const [file, backup] = [join(folder, "backup"), { ...captured, createdAt: 0 }];
+    const size = await writeBackup(file, backup, { force: true });
+    await expect(writeBackup(file, backup, { force: true })).rejects.toMatchObject({
+      code: "RAFT_INVALID_OPTION",
+      message: expect.stringContaining("only once"),
+    });
+    expect((await stat(file)).size).toBe(size);
+  };
+
+  await writeTwice(await member.backup());
+  await node.stop();
+  await rescueStopped([old], { lost: "all" }, writeTwice);
+});
+
+test("the result of readBackup gives its whole state to each new cluster", async () => {
+  const { folder, address, node } = await given();
+  const file = join(folder, "backup");
+  await using member = MemberClient.connect(address);
+  await writeBackup(file, { ...(await member.backup()), createdAt: 0 });
+  await node.stop();
+  const [backup, firstMember] = [
+    await readBackup(file),
+    { clusterName: "quorate", id: "n1", address },
+  ];
+
+  for (const name of ["first", "second"])
+    await bootstrapCluster(fileStorage(join(folder, name)), firstMember, backup);
+
+  expect(await addAt(address, join(folder, "second"))).toMatchObject({ total: 10 });
 });
 
 test("the folder of a stopped member can be checked, and becomes a new cluster", async () => {
