@@ -144,7 +144,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     store/releases/member/samples: coversSummary, readIn, gapsIn, checksAny, withFields, valueAt, fieldsIn, isShown;
     store/releases/member/samples: counts, read, matters; store/modules/protocol/hidden-fields: bare; store/keys/state/keys: isFinal;`,
   "no generator yet: a storage on a key-value database, and some rare calls and errors": `
-    raft/cluster/discovery/discovery: resolve; raft/node/backup-log: logChanged; raft/server/with-clients: attributed;
+    raft/node/backup-log: logChanged; raft/server/with-clients: attributed;
     raft/storage/key-value: *; store/jobs/client/step: #onAbort; store/jobs/client/worker: #refuse, #sendApart;
     store/jobs/member/warnings: #countDropped; store/modules/member/recorded-effects: has;
     integrations/two-phase/abandoned-transactions: late;`,

@@ -13,21 +13,16 @@ import { isStalled } from "../../../core/health.ts";
 import { configurationAt, configurationsSince, has, membersOf } from "../../../core/membership.ts";
 import { clusterUidOf, configurationOf, type RaftState } from "../../../core/state.ts";
 import type { Member } from "../../../core/types.ts";
-import { codeOf, messageOf, RaftError, rejection } from "../../errors.ts";
+import { messageOf, RaftError, rejection } from "../../errors.ts";
 import type { FirstState } from "../../interfaces/state-machine.ts";
-import type {
-  Discover,
-  DiscoveryMessage,
-  PeerIdentity,
-  Presence,
-} from "../../interfaces/transport.ts";
-import { familyOf } from "../../util/address.ts";
-import { hostAndPort, throwIfInvalid } from "../../util/check-options.ts";
+import type { Discover, DiscoveryMessage, Presence } from "../../interfaces/transport.ts";
 import { privateError, privateText } from "../../util/logging.ts";
 import { abortable, Scope, withUnknownOutcome } from "../../util/scope.ts";
 import type { Handlers, Host, Part, PartSettings } from "../part.ts";
 import { inChunks } from "../../interfaces/storage.ts";
 import type { Bootstrapper } from "../bootstrap.ts";
+import { isAbsence, lookUp, nameIn, withoutUnusedFamily } from "./addresses.ts";
+import type { Addresses, Answer } from "./addresses.ts";
 import { Healing, type HealingParts } from "./healing.ts";
 import { Leaving } from "./graceful-leave.ts";
 import { otherStateMachine } from "../peer-addresses.ts";
@@ -35,9 +30,6 @@ import { ABSENT_AFTER, DEAD_AFTER } from "./voter-plan.ts";
 import { firstSnapshot } from "../first-snapshot.ts";
 
 type OtherParts = HealingParts & { readonly bootstrapper: Bootstrapper };
-
-/** The instance that has answered at an address, or an error text. */
-type Answer = PeerIdentity | string;
 
 /** Time between two steps: of the leader's plan, of a bootstrap, and of an instance that is leaving. */
 const STEP = 0.25;
@@ -322,7 +314,7 @@ export class Discovery implements Part {
       await waiting.sleep(INTERVAL * raft.electionTimeoutMs);
       if (waiting.hasEnded) return;
       const silent = await this.#addresses().then(
-        (addresses) => Promise.all(addresses.toSorted().map(ifSilent)),
+        ({ found }) => Promise.all(found.toSorted().map(ifSilent)),
         () => [nameIn(this.#discover)],
       );
       leaving.onSearch(silent.find((each) => each !== undefined));
@@ -443,38 +435,27 @@ export class Discovery implements Part {
     return own === "" || clusterUid === "" || clusterUid === own;
   }
 
-  /** Returns the addresses of the other instances. Rejects if the name leads to no address. */
-  async #addresses(): Promise<readonly string[]> {
+  /** Returns the addresses of the other instances, and a text for each name that leads to none. Rejects if there is no address at all. */
+  async #addresses(): Promise<Addresses> {
     const { address: own, transport } = this.#settings;
-    const discover = this.#discover;
-    const resolve = async (each: string) => (await transport.resolve?.(each)) ?? [each];
-    const addresses = await this.#inTime(async (signal) => {
-      if (typeof discover === "function") return await discover(signal);
-      const lists = await Promise.allSettled([discover].flat().map(resolve));
-      const found = lists.flatMap((each) => (each.status === "fulfilled" ? each.value : []));
-      const failed = lists.find((each) => each.status === "rejected");
-      if (found.length === 0 && failed !== undefined) throw failed.reason;
-      return found;
-    }).catch((cause: unknown) => {
-      throw new Error(`${nameIn(discover)} leads to no address: ${messageOf(cause)}`, { cause });
-    });
-    throwIfInvalid(
-      [addresses].flat().flatMap((each) => hostAndPort("each result of discover", each)),
+    const { found, problems } = await lookUp(this.#discover, transport, (call) =>
+      this.#inTime(call),
     );
-    return [...new Set(addresses)].filter((each) => each !== own).slice(0, MAX_ADDRESSES);
+    const others = [...new Set(found)].filter((each) => each !== own);
+    return { found: others.slice(0, MAX_ADDRESSES), problems };
   }
 
   /** Asks each other address who is there. Rejects if there are no addresses. */
   async #ask(within = ANSWER_WITHIN): Promise<readonly Answer[]> {
     const { address: own, name, raft, stateMachineName, transport } = this.#settings;
     const self = { name, address: own, stateMachine: stateMachineName };
-    const others = await this.#addresses();
+    const { found: others, problems } = await this.#addresses();
     const answers = others.map((address) =>
       this.#inTime((signal) => transport.identify(address, signal), within).catch(
         (error: unknown) => `${address} does not answer: ${privateError(error)}`,
       ),
     );
-    return withoutUnusedFamily(others, await Promise.all(answers), raft.id)
+    return [...problems, ...withoutUnusedFamily(others, await Promise.all(answers), raft.id)]
       .map((each) =>
         typeof each === "string" ? each : (otherStateMachine(self, each)?.reason ?? each),
       )
@@ -499,37 +480,6 @@ export class Discovery implements Part {
   #since(time: number): number {
     return (this.#settings.clock.now() - time) / this.#settings.raft.electionTimeoutMs;
   }
-}
-
-/** Whether an error shows that no instance of this service is at an address: the port is closed, or another service has it. */
-function isAbsence(error: unknown): boolean {
-  const codes = ["ECONNREFUSED", "RAFT_WRONG_CLUSTER"];
-  return [error, Object(error).cause].some((each) => codes.includes(codeOf(each) ?? ""));
-}
-
-/**
- * Leaves out the silent addresses of IPv4 or IPv6 if the other family is complete: all its addresses answer, and they lead to all instances
- * that were found. A name can have records of both families, while each instance listens on one.
- */
-function withoutUnusedFamily(
-  addresses: readonly string[],
-  answers: readonly Answer[],
-  ownId: string,
-): readonly Answer[] {
-  const families = addresses.map(familyOf);
-  const ids = answers.map((each) => (typeof each === "string" ? undefined : each.nodeId));
-  const hasCompleteFamily = [4, 6].some((family) => {
-    const reached = ids.filter((_, at) => families[at] === family);
-    const hasAll = ids.every((id) => id === undefined || id === ownId || reached.includes(id));
-    return reached.length > 0 && !reached.includes(undefined) && hasAll;
-  });
-  return answers.filter(
-    (_, at) => !hasCompleteFamily || ids[at] !== undefined || families[at] === 0,
-  );
-}
-
-function nameIn(discover: Discover): string {
-  return typeof discover === "function" ? "the function discover" : [discover].flat().join();
 }
 
 function refuseCluster(place: string): never {

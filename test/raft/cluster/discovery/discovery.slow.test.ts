@@ -86,6 +86,33 @@ describe("rule 130: bootstrap", () => {
     expect(clusters()).toEqual(new Set([""]));
   });
 
+  test.each([
+    ["fails", () => Promise.reject(new Error("EAI_AGAIN")), "EAI_AGAIN"],
+    ["hangs", () => new Promise<never>(() => undefined), "there is no answer"],
+  ])(
+    "a name whose look-up %s prevents a bootstrap, but hides no other address",
+    async (_, lookUp, why) => {
+      const resolve = async (address: string) => (address === "old:1" ? await lookUp() : [address]);
+      const startWithName = (id: string) => {
+        const transport = Object.assign(cluster.network.transport(`${id}:1`), { resolve });
+        return start(id, { transport, discover: ["a:1", "b:1", "c:1", "old:1"] });
+      };
+      await prepare("bc");
+      await startWithName("a");
+
+      await expect(bootstrap("a")).rejects.toMatchObject({
+        code: "RAFT_CHANGE_UNSAFE",
+        message: expect.stringMatching(`^old:1 leads to no address: ${why}.*may have a cluster`),
+      });
+      expect(clusters()).toEqual(new Set([""]));
+
+      await bootstrap("b");
+      await startWithName("d");
+      await cluster.clock.advance(20_000);
+      expect(await roles()).toBe("abc+d");
+    },
+  );
+
   test("a timeout does not ask for another attempt if only the leader is missing", async () => {
     await prepare("");
     let isLosing = true;
