@@ -277,11 +277,17 @@ test.each([
   ["the list of files is damaged", /^MANIFEST/, 30],
   ["the list of files is lost", /^MANIFEST/, undefined],
   ["the file CURRENT is damaged", /^CURRENT/, 0],
-])("a LevelDB database is replaced by an empty one if %s", async (_, name, position) => {
+  ["the list of files is damaged, and its log is lost", /^MANIFEST/, 30, /\.log$/],
+])("a LevelDB database is replaced by an empty one if %s", async (_, name, position, lost?) => {
   const folder = await temporaryFolder();
   const opened = await open(levelTables(folder));
   await flushBoth(opened, 1);
   await opened.tables.durable?.close();
+  if (lost !== undefined) {
+    // A start moves the log's records into a table.
+    await (await open(levelTables(folder))).tables.durable?.close();
+    for (const file of readdirSync(folder)) if (lost.test(file)) rmSync(join(folder, file));
+  }
   for (const file of readdirSync(folder).filter((each) => name.test(each))) {
     const bytes = readFileSync(join(folder, file));
     rmSync(join(folder, file));

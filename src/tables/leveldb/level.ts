@@ -365,9 +365,11 @@ export class LevelTableStore implements FileStore {
     // If the subfolder has a complete database, this one has never been flushed.
     const isKept = bytes > 0 && !(await filesIn(old)).some(isLog);
     if (isKept) await mkdir(old, { recursive: true, mode: PRIVATE_FOLDER });
-    for (const name of names)
+    for (const name of names) {
       if (isKept) await rename(join(this.#path, name), join(old, name));
-      else await rm(join(this.#path, name));
+      // A rename keeps both names if they are links to one file, as after `#keepIfUnreadable`.
+      await rm(join(this.#path, name), { force: true });
+    }
   }
 
   /**
