@@ -1,6 +1,5 @@
 /** The program of a member's thread. It never waits for the thread of the service, which may be blocked. */
 
-import { inspect } from "node:util";
 import { workerData } from "node:worker_threads";
 import { isRaftError, messageOf } from "../../raft/errors.ts";
 import type { Logger } from "../../raft/interfaces/logger.ts";
@@ -8,6 +7,7 @@ import { skipJsonWarning } from "../../raft/util/logging.ts";
 import { watchHeap } from "./heap.ts";
 import { serve, type Renew } from "./run-member.ts";
 import type { Order, Report, ThreadData } from "./start-thread.ts";
+import { logUnawaited } from "./unawaited.ts";
 import { loadFailures } from "./load-failures.ts";
 
 /** Maximum numbers of log lines and of updates of the member info that wait until the service has read the last reports. The oldest are dropped. */
@@ -59,13 +59,6 @@ port.on("message", (order: Order) => {
   send();
 });
 
-// The code of a module can leave a promise behind. If that ended the thread, the client's retries would end one leader after the other.
-process.on("unhandledRejection", (error) => {
-  // While the file of the modules is loaded, the error belongs to the caller of `embed`.
-  if (!hasStarted) throw error;
-  log("error", `a promise in the member's thread was rejected, and not awaited: ${inspect(error)}`);
-});
-
 try {
   await serve(settings, {
     signal: stopping.signal,
@@ -76,6 +69,8 @@ try {
     },
     onRenewable: (given) => (renew = given),
     onInfo: (info) => {
+      // While the file of the modules is loaded, such an error belongs to the caller of `embed`.
+      if (!hasStarted) logUnawaited(logger);
       hasStarted = true;
       if (updates.push({ type: "info", info }) > MAX_UPDATES) updates.shift();
       send();

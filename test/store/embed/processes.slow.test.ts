@@ -135,4 +135,23 @@ describe("the file of the modules", () => {
 
     expect(await db.use(counter).add(5)).toBe(5);
   });
+
+  test("quorate node --modules logs a rejected promise that a command has left behind, and goes on", async () => {
+    const folder = await application({
+      "bad.js": `
+        import { defineModule } from "quorate";
+        const commands = { stray: () => (Promise.reject(new Error("left behind")), 1) };
+        export const bad = defineModule("bad", { tables: {}, commands });`,
+    });
+    const [file, address] = [join(folder, "bad.js"), `127.0.0.1:${await freePorts()}`];
+    const cluster = ["--id", "n1", "--peers", `n1=${address}`, "--data", join(folder, "data")];
+    const program = new Program("node", ...cluster, "--modules", file);
+    await program.shows(/leader in term/);
+    const db = connect(address);
+    onTestFinished(() => db.close());
+    const bad = db.use(defineModule("bad", { tables: {}, commands: { stray: () => 0 } }));
+
+    expect([await bad.stray(), await bad.stray()]).toEqual([1, 1]);
+    await program.shows(/ error .*not awaited: Error: left behind/);
+  });
 });
