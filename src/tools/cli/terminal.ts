@@ -9,6 +9,7 @@ import { randomUUID } from "node:crypto";
 import { once, type EventEmitter } from "node:events";
 import { styleText } from "node:util";
 import { visible } from "../../raft/util/logging.ts";
+import { onAbort } from "../../raft/util/scope.ts";
 import { UsageError } from "./failures.ts";
 
 const ESCAPE = "\u001b";
@@ -22,6 +23,15 @@ const SIGN_OF_LIFE_MS = 10_000;
 /** Prints text or JSON to the standard output. */
 export function print(text: string): void {
   process.stdout.write(`${forTerminal(text)}\n`);
+}
+
+/** Prints lines only as fast as they are read, until they end. If `stop` aborts while some are unread, the process exits without them. */
+export async function printEach(lines: AsyncIterable<string>, stop: AbortSignal): Promise<void> {
+  onAbort(stop, () => process.stdout.writableLength > 0 && process.exit());
+  for await (const line of lines) {
+    print(line);
+    if (process.stdout.writableNeedDrain) await once(process.stdout, "drain");
+  }
 }
 
 /** Calls `done` when the standard output has taken all that was printed. */

@@ -16,7 +16,7 @@ import { visible } from "../../../raft/util/logging.ts";
 import { asClient, dataFrom, integerOption } from "../arguments.ts";
 import { call, type Answer } from "../call.ts";
 import { UsageError } from "../failures.ts";
-import { abortOn, print, readInput, tabbed } from "../terminal.ts";
+import { abortOn, printEach, readInput, tabbed } from "../terminal.ts";
 
 /** Options of the actions that write a value. */
 interface WriteFlags {
@@ -195,10 +195,11 @@ async function watch(
   // The watch itself waits without a word until a member answers.
   await client.waitForLeader();
   const signal = abortOn("SIGINT", "SIGTERM");
-  for await (const event of client.watch({ prefix, after, signal })) {
-    const lines = isJson ? [JSON.stringify(eventJson(event))] : linesOf(event);
-    for (const line of lines) print(line);
+  async function* lines(): AsyncGenerator<string> {
+    for await (const event of client.watch({ prefix, after, signal }))
+      yield* isJson ? [JSON.stringify(eventJson(event))] : linesOf(event);
   }
+  await printEach(lines(), signal);
 }
 
 function eventJson({ changes, ...event }: WatchEvent): object {

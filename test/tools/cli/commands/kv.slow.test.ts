@@ -1,10 +1,11 @@
 /** Tests of `quorate kv`, `quorate locks`, `quorate jobs`, `quorate schedules` and `quorate status` with a cluster of three members. */
 
+import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { afterAll, beforeAll, describe, expect, onTestFinished, test, vi } from "vitest";
 import { Calls } from "../../../../src/raft/client/calls.ts";
 import { storeCalls } from "../../../../src/store/client/calls.ts";
 import { Client } from "../../../../src/store/client/client.ts";
@@ -18,6 +19,7 @@ import {
   Member,
   LONG_TIMEOUT_MS,
   Program,
+  PROGRAM,
   quorate,
   untilLed,
 } from "../support.ts";
@@ -160,6 +162,29 @@ test("kv range continues after any key, and a shell runs no part of its hint", a
 
   expect(first.stdout).toContain(`continue with --after '${after}')`);
   expect(second).toMatchObject({ entries: [{ key: "odd/$(id)'\0b" }] });
+});
+
+test("kv watch ends on SIGTERM although nobody reads its output", async () => {
+  const value = "x".repeat(100_000);
+  const keys = Array.from({ length: 20 }, (_, n) => `unread/${n}`);
+  const client = Client.connect({ endpoints: endpoints.split(","), timeoutMs: LONG_TIMEOUT_MS });
+  onTestFinished(() => client.close());
+  await Promise.all(keys.map((key) => client.put(key, value)));
+  const child = spawn(process.execPath, [
+    PROGRAM,
+    "kv",
+    "watch",
+    "unread/",
+    "--endpoints",
+    endpoints,
+  ]);
+  onTestFinished(() => void child.kill("SIGKILL"));
+  await once(child.stdout, "readable");
+
+  child.kill("SIGTERM");
+
+  expect(await once(child, "exit")).toEqual([0, null]);
+  await Promise.all(keys.map((key) => client.delete(key)));
 });
 
 test("kv watch prints the keys and then every change, until Ctrl-C", async () => {
