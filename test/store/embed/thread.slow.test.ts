@@ -73,6 +73,23 @@ test("a thread that ends during writes is started again with growing pauses, and
   expect(logger.text.match(/(?<=starts again in )\d+/g)).toEqual(["50", "100"]);
 });
 
+test("ready keeps its time limit while the member's thread is down", async () => {
+  const [thread, logger] = [nextThread(), new Lines()];
+  const db = await start({ data: await temporaryFolder(), thread: true, logger });
+  const next = nextThread();
+  await (await thread).terminate();
+  await logger.shows(/starts again/);
+
+  // The next thread needs much longer than this to start, and would then report its status.
+  const ready = db.ready({ timeoutMs: 1 });
+
+  await expect(ready).rejects.toMatchObject({
+    code: "RAFT_TIMEOUT",
+    message: "the member is not ready after 1 ms: it does not run",
+  });
+  await next;
+});
+
 test.each(["an event", "a log line"])(
   "a damaged log is %s with advice, and the process continues as a client",
   async (how) => {
