@@ -1,6 +1,6 @@
 /** The file of a backup: any damage is found before anything is restored. */
 
-import { execSync } from "node:child_process";
+import { execSync, spawnSync } from "node:child_process";
 import { once } from "node:events";
 import { existsSync, watch } from "node:fs";
 import { readdir, readFile, writeFile } from "node:fs/promises";
@@ -201,6 +201,18 @@ test("an interrupted backup leaves no file behind", async () => {
 
   expect(await program.ended).toMatchObject({ code: 1, stderr: "The backup was interrupted.\n" });
   expect(await readdir(folder)).toEqual([]);
+});
+
+test("a process that exits during writeBackup leaves no file", async () => {
+  const module = new URL("../../../dist/src/raft/storage/backup-file.js", import.meta.url);
+  const code = `
+    const { writeBackup } = await import("${module.href}");
+    const chunks = (async function* () { yield Buffer.from("first"); process.exit(130); })();
+    await writeBackup(${JSON.stringify(path)}, { ...${JSON.stringify(FACTS)}, chunks });`;
+
+  const { status } = spawnSync(process.execPath, ["--input-type=module", "--eval", code]);
+
+  expect([status, await readdir(folder)]).toEqual([130, []]);
 });
 
 test("a backup replaces a file only with --force", async () => {

@@ -167,7 +167,7 @@ function bootstrapIn(
     );
     if (isAlone)
       return print(
-        "It refuses to start with peers: for that, bootstrap it with --id and --address.",
+        "A service refuses to start it with peers: for that, bootstrap it with --id and --address.",
       );
     print(`To add the other members, do not repeat this command. Instead:
   1. Move their old data away. Two members with old data would form the old cluster again.
