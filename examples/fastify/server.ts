@@ -8,6 +8,9 @@ import { expiry, seats } from "./shop.ts";
 // While it closes, Fastify 5.12 would otherwise answer with 503, and wait 72 seconds for connections that are kept alive.
 const app = Fastify({ return503OnClosing: false });
 app.addHook("onSend", async (_, reply) => void (app.server.listening || reply.header("connection", "close")));
+// Node would at once close each connection without a request, also a new one whose request is on its way.
+const closeIdle = app.server.closeIdleConnections.bind(app.server);
+app.server.closeIdleConnections = () => void setTimeout(2_000).then(closeIdle);
 
 // Set-up and shutdown. Fastify calls the hook after its last request. A worker of node:cluster or pm2 does not end without `exit`.
 const db = await embed({ modules: new URL("./shop.ts", import.meta.url) });

@@ -2,7 +2,9 @@
 
 import { spawnSync } from "node:child_process";
 import { readdirSync, readFileSync } from "node:fs";
+import { connect } from "node:net";
 import { join } from "node:path";
+import { buffer } from "node:stream/consumers";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { createSecret } from "../../../src/index.ts";
 import { freePorts, LONG_TIMEOUT_MS, quorate } from "../../tools/cli/support.ts";
@@ -130,6 +132,28 @@ test("three instances of the Fastify example share their seats, their lock and t
   expect(await ask(port + 2, "/seats/A1")).toMatchObject({ status: 200, body: { isPaid: true } });
   expect(await fetch(`http://127.0.0.1:${port}/readyz`)).toMatchObject({ status: 200 });
   expect(await service.stop("SIGINT")).toBe(0);
+});
+
+test("the Fastify example answers a connection that it has accepted before SIGTERM, although the request comes later", async () => {
+  const [project, port] = [await Project.of("fastify"), await freePorts()];
+  project.edit("server.ts", "setTimeout(2_000)", `setTimeout(${LONG_TIMEOUT_MS})`);
+  const onConnection = 'app.server.on("connection", () => console.log("accepted"));';
+  project.edit("server.ts", "const address =", `${onConnection}\n$&`);
+  const service = project.run("server.ts", { PORT: `${port}` });
+  await service.listening();
+  const socket = connect(port, "127.0.0.1");
+  const answer = buffer(socket).then(String);
+  await service.shows(/accepted/g);
+
+  const stopped = service.stop("SIGTERM");
+  await vi.waitFor(() => expect(ask(port, "/seats/A1")).rejects.toThrow("ECONN"), {
+    interval: 1,
+    timeout: LONG_TIMEOUT_MS,
+  });
+  socket.write("GET /seats/A1 HTTP/1.1\r\nhost: shop\r\n\r\n");
+
+  expect(await answer).toContain("A1 is free");
+  expect(await stopped).toBe(0);
 });
 
 test("the Fastify example runs under node:cluster, and its workers answer their last request and end after SIGTERM", async () => {
