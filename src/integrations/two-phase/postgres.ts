@@ -32,6 +32,8 @@ export interface PostgresPool<Connection extends PostgresConnection = PostgresCo
   connect(callback: never): unknown;
   /** Adds a listener for the errors of idle connections. */
   on(event: "error", listener: (error: Error) => void): unknown;
+  /** Adds a listener that gets each connection before its caller does. */
+  on(event: "acquire", listener: (connection: Connection) => void): unknown;
 }
 
 /** Maximum number of attempts to end a prepared transaction that is busy. The pauses between the attempts add up to 0.25 seconds. */
@@ -61,7 +63,7 @@ const GID = /^quorate:(.*):[0-9a-f]{16}$/s;
  * is closed.
  *
  * Calls of `prepare` leave one connection of the pool free for commits, so the pool should have at least two. The participant listens for the
- * event `error` of the pool, so that the loss of an idle connection does not end the process.
+ * event `error` of the pool and of its connections, so that the loss of a connection does not end the process.
  */
 export function postgresParticipant<Connection extends PostgresConnection>(
   pool: PostgresPool<Connection>,
@@ -218,7 +220,6 @@ async function withConnection<Connection extends PostgresConnection, Value>(
   use: (db: Connection) => Promise<Value>,
 ): Promise<Value> {
   using scope = new Scope(systemClock, signal);
-  // The pool does not listen while a connection is in use, and an event without a listener would end the process.
   const onError = (error: Error): void => scope.end(error);
   // A request to the pool cannot be cancelled, so it keeps its permit even after the scope has ended.
   const borrow = async (): Promise<Value> => {
@@ -278,11 +279,18 @@ const allPermits = new WeakMap<PostgresPool, ReturnType<typeof newPermits>>();
 
 function newPermits(pool: PostgresPool): Readonly<Record<"prepares" | "others", Permits>> {
   // The pool has already dropped the connection, and the next call reports it if the server is down.
-  pool.on("error", () => undefined);
+  pool.on("error", ignore);
+  // The pool does not listen while a connection is in use, and an error can come before `connect` has resolved. The next query then fails.
+  pool.on("acquire", (db) => {
+    db.off("error", ignore);
+    db.on("error", ignore);
+  });
   const size = pool.options?.max ?? DEFAULT_POOL_SIZE;
   // If all connections waited for the rows of a prepared transaction, none could commit it.
   return { prepares: new Permits(Math.max(1, size - 1)), others: new Permits(size) };
 }
+
+function ignore(): void {}
 
 function literal(text: string): string {
   const quoted = `'${text.replaceAll("'", "''")}'`;

@@ -1,6 +1,8 @@
 /** Tests `postgresParticipant` against real servers. */
 
+import { once } from "node:events";
 import { writeFileSync } from "node:fs";
+import { createServer } from "node:net";
 import { join } from "node:path";
 import type { PoolClient, PoolConfig } from "pg";
 import { pg } from "./pg.ts";
@@ -520,4 +522,19 @@ test("postgresParticipant refuses anything but a pool", () => {
       expect.objectContaining({ code: "RAFT_INVALID_OPTION" }),
     );
   }
+});
+
+/** Encodes a short message of a server. */
+const message = (type: string, body: string) =>
+  Buffer.concat([Buffer.from(type), Buffer.of(0, 0, 0, 4 + body.length), Buffer.from(body)]);
+
+test("a server that ends a connection in the packet that makes it ready fails the call, and not the process", async () => {
+  const fatal = message("E", "SFATAL\0C57P01\0Mterminating connection\0\0");
+  const answer = Buffer.concat([message("R", "\0\0\0\0"), message("Z", "I"), fatal]);
+  const dying = createServer((socket) => socket.once("data", () => socket.end(answer)));
+  await once(dying.listen(0, "127.0.0.1"), "listening");
+  const pool = new pg.Pool({ host: "127.0.0.1", port: dying.address().port, user: "app" });
+  onTestFinished(() => pool.end().then(() => void dying.close()));
+
+  await expect(postgresParticipant(pool).prepared(never)).rejects.toThrow("not queryable");
 });
