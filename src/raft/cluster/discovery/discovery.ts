@@ -313,11 +313,14 @@ export class Discovery implements Part {
     for (;;) {
       await waiting.sleep(INTERVAL * raft.electionTimeoutMs);
       if (waiting.hasEnded) return;
-      const silent = await this.#addresses().then(
-        ({ found }) => Promise.all(found.toSorted().map(ifSilent)),
-        () => [nameIn(this.#discover)],
+      const { found, problems } = await this.#addresses().catch((error: unknown): Addresses => ({
+        found: [],
+        problems: [messageOf(error)],
+      }));
+      const silent = (await Promise.all(found.toSorted().map(ifSilent))).find(
+        (each) => each !== undefined,
       );
-      leaving.onSearch(silent.find((each) => each !== undefined));
+      leaving.onSearch(problems.length > 0 ? nameIn(this.#discover) : silent);
     }
   }
 

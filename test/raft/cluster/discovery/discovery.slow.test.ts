@@ -110,6 +110,9 @@ describe("rule 130: bootstrap", () => {
       await startWithName("d");
       await cluster.clock.advance(20_000);
       expect(await roles()).toBe("abc+d");
+
+      // The name may also hide a successor, for which the last instances wait three minutes.
+      expect(Math.max(...(await close("abcd")))).toBeGreaterThan(170_000);
     },
   );
 
