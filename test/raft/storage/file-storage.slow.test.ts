@@ -252,25 +252,30 @@ test("a log and a backup are written if file handles cannot sync, as under Yarn'
   expect(await writeBackup(join(folder, "backup"), backup)).toBeGreaterThan(0);
 });
 
-test.each(["ENOSPC", "EDQUOT"])("a chunk of a snapshot that meets %s fails alone", async (name) => {
-  const storage = create();
-  await storage.open(identity);
-  // Node has no code for some numbers, such as that of EDQUOT.
-  const errno = -constants.errno[name];
-  const error = Object.assign(new Error("no room"), { errno, code: getSystemErrorName(errno) });
-  const [chunk, move] = [Buffer.alloc(4096, "chunk"), Reflect.get(FileThread.prototype, "move")];
-  const writes = vi.spyOn(FileThread.prototype, "move").mockImplementation(function (...given) {
-    return Buffer.from(given[2]).includes(chunk) ? Promise.reject(error) : move.apply(this, given);
-  });
-  onTestFinished(() => writes.mockRestore());
+test.each(["ENOSPC", "EDQUOT"])(
+  "a chunk of a snapshot that meets %s fails alone (not Windows: other numbers)",
+  async (name) => {
+    const storage = create();
+    await storage.open(identity);
+    // Node has no code for some numbers, such as that of EDQUOT.
+    const errno = -constants.errno[name];
+    const error = Object.assign(new Error("no room"), { errno, code: getSystemErrorName(errno) });
+    const [chunk, move] = [Buffer.alloc(4096, "chunk"), Reflect.get(FileThread.prototype, "move")];
+    const writes = vi.spyOn(FileThread.prototype, "move").mockImplementation(function (...given) {
+      return Buffer.from(given[2]).includes(chunk)
+        ? Promise.reject(error)
+        : move.apply(this, given);
+    });
+    onTestFinished(() => writes.mockRestore());
 
-  const staged = storage.stageChunk("s", 0, chunk);
+    const staged = storage.stageChunk("s", 0, chunk);
 
-  await expect(staged).rejects.toMatchObject({ code: "RAFT_NO_SPACE" });
-  await storage.dropSnapshot("s");
-  await storage.write(write(1, { hardState: hard(1, "a"), entries: commands(1, 3) }));
-  expect(await storage.readEntries({ from: 1, to: 3, maxBytes: 1000 })).toHaveLength(3);
-});
+    await expect(staged).rejects.toMatchObject({ code: "RAFT_NO_SPACE" });
+    await storage.dropSnapshot("s");
+    await storage.write(write(1, { hardState: hard(1, "a"), entries: commands(1, 3) }));
+    expect(await storage.readEntries({ from: 1, to: 3, maxBytes: 1000 })).toHaveLength(3);
+  },
+);
 
 describe("names of files (only Linux: needs /proc)", () => {
   test("a sync after a rename includes the rename, even if another sync began before its end", async () => {

@@ -13,6 +13,7 @@ import { withClients } from "../../../src/raft/client/index.ts";
 import { RaftNode } from "../../../src/raft/node/node.ts";
 import { memoryStorage } from "../../../src/raft/storage/memory.ts";
 import { TcpTransport } from "../../../src/raft/transport/tcp.ts";
+import { inTurn } from "../../../sim/simulator/util/in-turn.ts";
 import { freePorts, Program, temporaryFolder } from "./support.ts";
 
 const FACTS = {
@@ -213,6 +214,16 @@ test("a process that exits during writeBackup leaves no file", async () => {
   const { status } = spawnSync(process.execPath, ["--input-type=module", "--eval", code]);
 
   expect([status, await readdir(folder)]).toEqual([130, []]);
+});
+
+test("a generator that a failed writeBackup has ended does not become an empty backup", async () => {
+  await writeFile(path, "former");
+  const backup = { ...FACTS, chunks: inTurn([Buffer.from("state")]) };
+  await expect(writeBackup(path, backup)).rejects.toThrow("exists");
+
+  await expect(writeBackup(path, backup, { force: true })).rejects.toThrow("only once");
+
+  expect(await readFile(path, "utf8")).toBe("former");
 });
 
 test("a backup replaces a file only with --force", async () => {
