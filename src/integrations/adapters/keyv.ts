@@ -3,12 +3,17 @@
 import type { CallOptions } from "../../raft/client/options.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { checkOptions } from "../../raft/util/check-options.ts";
+import { Permits } from "../../raft/util/permits.ts";
+import { Scope } from "../../raft/util/scope.ts";
 import { partsOf, type Client } from "../../store/client/client.ts";
 import { DAY_MS, keyFor, nameRule, ttlOf, ttlRule } from "./keys.ts";
 import { Order } from "./order.ts";
 
 /** Time in milliseconds by which an entry is hidden before it expires. The margin is at most a tenth of the entry's lifetime. */
 const MARGIN_MS = 50;
+
+/** The share of the client's `maxPending` that batches may use. The rest stays free for the service's other calls. */
+const BATCH_SHARE = 0.1;
 
 /** Options for `keyvStore`. */
 export interface KeyvStoreOptions {
@@ -39,6 +44,17 @@ export interface KeyvStore {
   on(): KeyvStore;
 }
 
+interface Item {
+  readonly key: string;
+  readonly value: unknown;
+  readonly ttl?: number | undefined;
+}
+
+/** Makes a call of the client, now or when there is room for it. */
+type Send = <Result>(call: () => Promise<Result>) => Promise<Result>;
+
+const atOnce: Send = (call) => call();
+
 interface Entry {
   readonly value: unknown;
   /** The key that Keyv passed. Set only if the entry is stored under a different key. */
@@ -58,15 +74,50 @@ interface Entry {
  * ```
  */
 export function keyvStore(db: Client, options: KeyvStoreOptions = {}): KeyvStore {
-  const order = new Order(partsOf(db).calls.settings);
+  const { settings } = partsOf(db).calls;
+  const order = new Order(settings);
   checkOptions(options, { name: nameRule, ttlMs: ttlRule });
   const { name = "default", ttlMs = DAY_MS } = options;
   // Keyv 6, and Keyv 5 with `useKeyPrefix: false`, leave the namespace to the store.
   const prefixOf = (namespace = store.namespace ?? ""): string =>
     `_keyv/${name}/${keyFor(namespace.replaceAll(/[%/]/g, encodeURIComponent))}/`;
-  const read = (given: string): Promise<Entry | undefined> => {
+  const read = (given: string, send: Send = atOnce): Promise<Entry | undefined> => {
     const key = prefixOf() + keyFor(given);
-    return order.run(key, "read", async (limit) => visible((await db.get(key, limit)).value));
+    return order.run(key, "read", async (limit) =>
+      visible((await send(() => db.get(key, limit))).value),
+    );
+  };
+  const remove = async (given: string, send: Send = atOnce): Promise<boolean> => {
+    const key = prefixOf() + keyFor(given);
+    const call = (limit?: CallOptions) => send(() => db.delete(key, { ...limit, previous: true }));
+    return visible((await order.run(key, "write", call)).previous?.value) !== undefined;
+  };
+  const write = async (
+    { key: given, value, ttl = 0 }: Item,
+    send: Send = atOnce,
+  ): Promise<void> => {
+    if (ttl < 0) {
+      await remove(given, send);
+      return;
+    }
+    const [short, lifetimeMs] = [keyFor(given), ttl ? ttlOf(ttl) : undefined];
+    const visibleMs = lifetimeMs && lifetimeMs - Math.min(MARGIN_MS, lifetimeMs / 10);
+    const hiddenAt = visibleMs && systemClock.wallTime() + visibleMs;
+    const entry: Entry = { value, key: short === given ? undefined : given, hiddenAt };
+    const [key, expiry] = [prefixOf() + short, { ttlMs: lifetimeMs ?? ttlMs }];
+    await order.run(key, "write", (limit) =>
+      send(() => db.put(key, entry, { ...limit, ...expiry })),
+    );
+  };
+  const permits = new Permits(Math.ceil(settings.maxPending * BATCH_SHARE));
+  /** Gives each item of a batch its place in the order at once, but sends only some at a time. After a failure, it sends no more. */
+  const each = async <Given, Result>(
+    items: Given[],
+    run: (item: Given, send: Send) => Promise<Result>,
+  ) => {
+    const batch = new Scope(settings.clock);
+    const send: Send = (call) => permits.run(batch, call);
+    return await Promise.all(items.map((item) => run(item, send))).finally(() => batch.end());
   };
   let isKeyv6 = false;
   const store: KeyvStore = {
@@ -74,23 +125,8 @@ export function keyvStore(db: Client, options: KeyvStoreOptions = {}): KeyvStore
     opts: { dialect: "etcd" },
     namespace: undefined,
     get: async <Value>(key: string) => (await read(key))?.value as Value | undefined,
-    async set(given, value, ttl = 0) {
-      if (ttl < 0) {
-        await store.delete(given);
-        return;
-      }
-      const [short, lifetimeMs] = [keyFor(given), ttl ? ttlOf(ttl) : undefined];
-      const visibleMs = lifetimeMs && lifetimeMs - Math.min(MARGIN_MS, lifetimeMs / 10);
-      const hiddenAt = visibleMs && systemClock.wallTime() + visibleMs;
-      const entry: Entry = { value, key: short === given ? undefined : given, hiddenAt };
-      const [key, expiry] = [prefixOf() + short, { ttlMs: lifetimeMs ?? ttlMs }];
-      await order.run(key, "write", (limit) => db.put(key, entry, { ...limit, ...expiry }));
-    },
-    async delete(given) {
-      const key = prefixOf() + keyFor(given);
-      const remove = (limit?: CallOptions) => db.delete(key, { ...limit, previous: true });
-      return visible((await order.run(key, "write", remove)).previous?.value) !== undefined;
-    },
+    set: (key, value, ttl) => write({ key, value, ttl }),
+    delete: (key) => remove(key),
     async clear() {
       const prefix = prefixOf();
       await order.runAlone(() => db.deletePrefix(prefix));
@@ -106,18 +142,14 @@ export function keyvStore(db: Client, options: KeyvStoreOptions = {}): KeyvStore
     },
     on: () => store,
   };
-  const has = async (key: string) => (await read(key)) !== undefined;
   // Keyv 6 tells a store its namespace only if the store has that field and these methods.
   Object.assign(store, {
-    has,
-    hasMany: async (keys: string[]) => await Promise.all(keys.map(has)),
-    getMany: async (keys: string[]) => await Promise.all(keys.map((key) => store.get(key))),
-    setMany: async (all: { key: string; value: unknown; ttl?: number }[]) =>
-      await Promise.all(
-        all.map(({ key, value, ttl }) => store.set(key, value, ttl).then(() => true)),
-      ),
+    has: async (key: string) => (await read(key)) !== undefined,
+    hasMany: async (keys: string[]) => (await each(keys, read)).map((entry) => entry !== undefined),
+    getMany: async (keys: string[]) => (await each(keys, read)).map((entry) => entry?.value),
+    setMany: async (items: Item[]) => (await each(items, write)).map(() => true),
     async deleteMany(keys: string[]) {
-      const results = await Promise.all(keys.map((key) => store.delete(key)));
+      const results = await each(keys, remove);
       return isKeyv6 ? results : results.every(Boolean);
     },
   });

@@ -142,8 +142,7 @@ class Sessions {
 
   async get(id: string): Promise<Session | null> {
     const key = this.#prefix + keyFor(id);
-    const read = this.#order.run(key, "read", (limit) => this.#db.get(key, limit));
-    const { value, expiresInMs } = await read;
+    const { value, expiresInMs } = await this.#read(key);
     if (typeof value !== "string" || expiresInMs === undefined) return null;
     return this.#load(id, value, expiresInMs);
   }
@@ -152,29 +151,31 @@ class Sessions {
     const [key, value] = [this.#prefix + keyFor(id), textOf(session)];
     const [loaded, ttlMs] = [Loaded.of(session, id), this.#lifetimeOf(session)];
     if (ttlMs <= 0) return await this.destroy(id);
-    if (loaded === undefined && this.#created.get(session) !== id) {
-      await this.#order.run(key, "write", (limit) => this.#db.put(key, value, { ...limit, ttlMs }));
-      this.#created.set(session, id);
-      return;
-    }
     if (loaded?.isChangedBy(value) === false) return await this.touch(id, session);
     const when = [{ key, expected: { type: "absent" } }] as const;
     const update = { when, then: [], else: [{ type: "put", key, value, ttlMs }] } as const;
-    await this.#order.run(key, "write", (limit) => this.#db.transaction(update, limit));
+    await this.#order.run(key, "write", async (limit) => {
+      if (loaded === undefined && this.#created.get(session) !== id) {
+        await this.#db.put(key, value, { ...limit, ttlMs });
+        this.#created.set(session, id);
+      } else await this.#db.transaction(update, limit);
+    });
   }
 
   async compareAndSet(id: string, generation: string, session: Session): Promise<void> {
     const [key, value] = [this.#prefix + keyFor(id), textOf(session)];
     if (Loaded.of(session, id)?.isChangedBy(value) === false) {
-      checkGeneration((await this.#db.get(key)).value, id, generation);
+      checkGeneration((await this.#read(key)).value, id, generation);
       return await this.touch(id, session);
     }
     const ttlMs = this.#lifetimeOf(session);
-    await this.#db.transaction(async (tx) => {
-      checkGeneration(await tx.get(key), id, generation);
-      if (ttlMs > 0) tx.put(key, value, { ttlMs });
-      else tx.delete(key);
-    });
+    await this.#order.run(key, "write", (limit) =>
+      this.#db.transaction(async (tx) => {
+        checkGeneration(await tx.get(key), id, generation);
+        if (ttlMs > 0) tx.put(key, value, { ttlMs });
+        else tx.delete(key);
+      }, limit),
+    );
   }
 
   /** Renews a session's lifetime. Never writes the data, because a slow request could then restore the session after a logout. */
@@ -211,7 +212,11 @@ class Sessions {
   }
 
   async clear(): Promise<void> {
-    await this.#db.deletePrefix(this.#prefix);
+    await this.#order.runAlone(() => this.#db.deletePrefix(this.#prefix));
+  }
+
+  #read(key: string): ReturnType<Client["get"]> {
+    return this.#order.run(key, "read", (limit) => this.#db.get(key, limit));
   }
 
   /** Parses a stored session, and marks it as loaded. */

@@ -5,7 +5,8 @@ import { messageOf, RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { hasMethods, throwIfInvalid } from "../../raft/util/check-options.ts";
 import { isObject } from "../../raft/util/objects.ts";
-import { onAbort, pause, Scope } from "../../raft/util/scope.ts";
+import { Permits } from "../../raft/util/permits.ts";
+import { pause, Scope } from "../../raft/util/scope.ts";
 import { Guard } from "./postgres-guard.ts";
 import type { TwoPhaseParticipant } from "./participant.ts";
 import { retry } from "../../raft/util/promises.ts";
@@ -238,40 +239,6 @@ async function withConnection<Connection extends PostgresConnection, Value>(
     }
   };
   return await scope.race(permits.run(scope, borrow));
-}
-
-/** Limits the number of tasks that run at the same time. The others wait in the order of their arrival. */
-class Permits {
-  #free: number;
-  readonly #waiting = new Set<() => void>();
-
-  constructor(count: number) {
-    this.#free = count;
-  }
-
-  async run<Value>(scope: Scope, task: () => Promise<Value>): Promise<Value> {
-    scope.signal.throwIfAborted();
-    if (this.#free > 0) this.#free -= 1;
-    else {
-      await new Promise<void>((resolve, reject) => {
-        this.#waiting.add(resolve);
-        onAbort(
-          scope.signal,
-          () => this.#waiting.delete(resolve) && reject(scope.signal.reason as Error),
-        );
-      });
-    }
-    try {
-      return await task();
-    } finally {
-      const [next] = this.#waiting;
-      if (next === undefined) this.#free += 1;
-      else {
-        this.#waiting.delete(next);
-        next();
-      }
-    }
-  }
 }
 
 /** The permits of each pool. They are stored per pool because several participants can share a pool. */

@@ -38,6 +38,22 @@ test("the calls of a store take effect in their order, also after one has failed
   expect(results.filter(Boolean)).toEqual([1, "failed", 2, { done: false, value: ["k", 3] }]);
 });
 
+test("a batch may have more keys than its client has room for calls, and leaves room for others", async () => {
+  await using db = await testCluster();
+  const store = keyvStore(db);
+  const keys = Array.from({ length: 10_500 }, (_, n) => `k${n}`);
+
+  const [, last] = await Promise.all([
+    store.setMany(keys.map((key) => ({ key, value: key }))),
+    store.get("k10499"),
+    db.get("other"),
+  ]);
+
+  expect([last, await store.getMany(keys)]).toEqual(["k10499", keys]);
+  expect(await store.deleteMany(keys)).toBe(true);
+  expect(await store.hasMany(keys)).not.toContain(true);
+});
+
 test("the wait for earlier calls counts toward the time limit of a call", async () => {
   await using db = await testCluster();
   const [store, gate, limits] = [keyvStore(db), new Gate(), [] as unknown[]];

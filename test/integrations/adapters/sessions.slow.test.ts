@@ -173,6 +173,29 @@ test("a get does not overtake a set or a destroy that is not awaited", async () 
   expect([loaded, changed, ended]).toMatchObject([{ cookie: {} }, { n: 1 }, null]);
 });
 
+test("a get does not overtake a compareAndSet, and a clear no set, that is not awaited", async () => {
+  await using db = await testCluster();
+  const store = promisesOf(db);
+  await store.set("a", { cookie: {} });
+
+  const [, saved] = await Promise.all([
+    store.compareAndSet("a", "a", { cookie: {}, n: 1 }),
+    store.get("a"),
+  ]);
+  await Promise.all([...[1, 2, 3].map((n) => store.set("b", { cookie: {}, n })), store.clear()]);
+
+  expect([saved, await store.length()]).toMatchObject([{ n: 1 }, 0]);
+});
+
+test("a new session does not come back after its logout, also if no call is awaited", async () => {
+  await using db = await testCluster();
+  const [store, created] = [promisesOf(db), { cookie: {}, user: "ann" }];
+
+  await Promise.all([store.set("a", created), store.destroy("a"), store.set("a", created)]);
+
+  expect(await store.get("a")).toBeNull();
+});
+
 test("a millisecond that express-session loses of originalMaxAge is no change", async () => {
   await using db = await testCluster();
   const store = promisesOf(db);
