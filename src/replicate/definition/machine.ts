@@ -162,8 +162,13 @@ export class Machine {
   answerTo(asked: unknown): unknown {
     const { version, definition } = this;
     const { query } = definition;
-    if (typeof asked === "function")
-      return observed(this.view((state) => asked(state, { version })));
+    if (typeof asked === "function") {
+      const answer = observed(this.view((state) => asked(state, { version })));
+      // The library's own functions return waits, too, which no command may wake.
+      if (answer instanceof Wait && (answer.notifier ?? this.#changes) !== this.#changes)
+        this.#waits.add(answer);
+      return answer;
+    }
     if (query === undefined) return this.state.value;
     const count = this.activity.query;
     const startedAt = this.activity.isObserved ? this.now : undefined;
@@ -338,6 +343,9 @@ export class Machine {
       Object.assign(header, next);
       this.snapshotThrough = entry.index;
       this.onVersion?.(next);
+      // The new version can have another `query`.
+      this.#waits.notify(null);
+      this.#waits.onChange();
       state.host?.logger.info(`version ${next.version} is active`);
     }
     return this.joinResults(lines[0] as string, results, entry);

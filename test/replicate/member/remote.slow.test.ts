@@ -39,6 +39,22 @@ function refuse(_: object, size: number): never {
   throw new Refusal("NO_SUCH_KEY", { known: new Set([1n, "x".repeat(size)]) });
 }
 
+test("the select of a local read can wait for a notifier, like a query", async () => {
+  const notifier = new Notifier();
+  const set = (state: { value: number }) => ((state.value = 5), notifier.notify("value"));
+  const { at, settle, propose, clock } = await start({
+    name: "test",
+    initial: { value: 0 },
+    commands: { set },
+  });
+  const read = at(2).read(({ value }) => value || notifier.wait("value"));
+  await clock.advance(100);
+
+  await propose(1, "set");
+
+  expect(await settle(read)).toBe(5);
+});
+
 describe("a remote read", () => {
   test("keeps each value of its query and its answer", async () => {
     const { client, settle } = await start();

@@ -2,6 +2,7 @@
 
 import { expect, test } from "vitest";
 import { z } from "zod";
+import { Notifier } from "../../../src/raft/index.ts";
 import { pause } from "../../../src/raft/util/scope.ts";
 import { membersOf } from "./members.ts";
 
@@ -44,6 +45,20 @@ test("a version becomes active with the last member, and can be rolled back unti
   await settle(switched);
   await expect(propose(1, "reset")).rejects.toMatchObject(OTHER);
   expect([await read(2), waitingFor(2)]).toEqual([{ cents: 205 }, undefined]);
+});
+
+test("the switch repeats the queries that wait, because it replaces the state and the query", async () => {
+  const notifier = new Notifier();
+  const before = { ...v1, query: () => notifier.wait("cents") };
+  const after = { ...v2, previous: before, query: ({ cents }: { cents: number }) => cents };
+  const { at, settle, propose, deploy } = await membersOf(before, before, before);
+  await propose(1, "sell", 2);
+  await deploy(after, 1, 2);
+  const reads = [1, 2].map((n) => at(n).read(undefined, { timeoutMs: 60_000 }));
+
+  await deploy(after, 3);
+
+  expect(await settle(Promise.all(reads))).toEqual([200, 200]);
 });
 
 test("a dead member delays the switch until it is removed, and a new one needs no old code", async () => {
