@@ -114,7 +114,7 @@ export class MemberClient implements AsyncDisposable {
     { from }: { readonly from?: readonly string[] | undefined } = {},
   ): Promise<Repaired> {
     if (from !== undefined) throwIfInvalid(listOf("names", identifier)("from", from));
-    using connection = await this.#connectToOne(id);
+    using connection = await this.#connectToOne(id, true);
     const query = encodeMemberRequest({ type: "repair", from });
     const { value } = await connection.request({ type: "members", query });
     return unpackChecked(repairedRule, "result of a repair", value);
@@ -128,12 +128,7 @@ export class MemberClient implements AsyncDisposable {
   async bootstrap({ backup }: { readonly backup?: FirstState | undefined } = {}): Promise<
     readonly MemberStatus[]
   > {
-    using connection = await MemberConnection.open(
-      this.#address,
-      this.#calls.settings,
-      undefined,
-      true,
-    );
+    using connection = await this.#connectToOne(undefined, true);
     try {
       const query = encodeMemberRequest(
         backup
@@ -201,14 +196,15 @@ export class MemberClient implements AsyncDisposable {
     throw new RaftError("RAFT_TIMEOUT", `no answer from ${id} within ${timeoutMs} ms`, { cause });
   }
 
-  #connectToOne(id: string | undefined): Promise<MemberConnection> {
+  /** For `isWatched`, see `MemberConnection.open`. */
+  #connectToOne(id: string | undefined, isWatched = false): Promise<MemberConnection> {
     return id === undefined
-      ? MemberConnection.open(this.#address, this.#calls.settings)
-      : this.#connectTo(id);
+      ? MemberConnection.open(this.#address, this.#calls.settings, undefined, isWatched)
+      : this.#connectTo(id, undefined, isWatched);
   }
 
   /** Connects to the member `id` through the member at this client's address. Rejects if that member cannot relay the connection. */
-  async #connectTo(id: string, signal?: AbortSignal): Promise<MemberConnection> {
+  async #connectTo(id: string, signal?: AbortSignal, isWatched = false): Promise<MemberConnection> {
     const link: ClientLink = {
       connect: (address, handler, opening) =>
         this.#link.connect(address, handler, opening, TO_MEMBER + id),
@@ -218,6 +214,7 @@ export class MemberClient implements AsyncDisposable {
       this.#address,
       { ...this.#calls.settings, link },
       signal,
+      isWatched,
     );
     try {
       const found = await connection.status();

@@ -20,7 +20,7 @@ interface Waiting {
   reject(error: RaftError): void;
 }
 
-const IGNORED: Waiting = { resolve: () => undefined, reject: () => undefined };
+const PING: Waiting = { resolve: () => undefined, reject: () => undefined };
 
 /** A connection for requests that must not be repeated on another one. */
 export class MemberConnection {
@@ -46,12 +46,13 @@ export class MemberConnection {
 
   private constructor(clock: Clock, timeoutMs: number, isWatched: boolean) {
     const events = {
-      onResponse(waiting: Waiting, response: ClientResponse): void {
-        if (response.type === "done") waiting.resolve(response);
+      onResponse: (waiting: Waiting, response: ClientResponse): void => {
+        if (waiting === PING) this.#connection.onAlive();
+        else if (response.type === "done") waiting.resolve(response);
         else waiting.reject(response.error);
       },
       onSilence: (): void => {
-        if (isWatched) this.#connection.send([{ owner: IGNORED, body: { type: "status" } }]);
+        if (isWatched) this.#connection.send([{ owner: PING, body: { type: "status" } }]);
       },
       onFrameEnd: () => undefined,
       onCluster: () => undefined,

@@ -1,6 +1,6 @@
 /** Tests the option `discover` with real nodes in virtual time. A list of addresses stands for the name server. */
 
-import { afterEach, describe, expect, test, vi } from "vitest";
+import { afterEach, describe, expect, onTestFinished, test, vi } from "vitest";
 import { MemberClient } from "../../../../src/raft/client/index.ts";
 import type { FirstState } from "../../../../src/raft/interfaces/state-machine.ts";
 import type { Storage } from "../../../../src/raft/interfaces/storage.ts";
@@ -11,6 +11,7 @@ import { MemoryDisk } from "../../../../src/raft/storage/memory.ts";
 import { createSecret, streamTransport } from "../../../../src/raft/index.ts";
 import { publicText } from "../../../../src/raft/util/logging.ts";
 import type { JournalNode, JournalOptions } from "../../../support/cluster.ts";
+import { watch } from "../../node/support/outcome.ts";
 import { Journal } from "../../../support/journal.ts";
 import {
   close,
@@ -575,6 +576,39 @@ describe("rule 133: bootstrap from a backup", () => {
     );
     expect((await members).map(({ learner }) => learner)).toEqual([false, false, false]);
   });
+
+  test("a client whose upload must wait for a silent address learns why it is refused", async () => {
+    const backup = await backupOfLost();
+    const { client } = await operator();
+    const transports = Object.getPrototypeOf(cluster.server("b").transport);
+    const identify = vi.spyOn(transports, "identify").mockReturnValue(new Promise(() => undefined));
+    onTestFinished(() => identify.mockRestore());
+
+    await expect(cluster.clock.settle(client.bootstrap({ backup }))).rejects.toMatchObject({
+      code: "RAFT_CHANGE_UNSAFE",
+      message: expect.stringContaining("a:1 does not answer"),
+    });
+  });
+
+  test.each([undefined, "b"])(
+    "a client's repair ends if its instance is silent (id: %s)",
+    async (id) => {
+      reset();
+      const { client, link } = await operator();
+      await bootstrap();
+      const repair = vi
+        .spyOn(cluster.node("b"), "repair")
+        .mockReturnValue(new Promise(() => undefined));
+      const call = watch(client.repair(id));
+      await cluster.clock.advance(60_000);
+      expect([repair.mock.calls.length, call.state]).toEqual([1, "pending"]);
+
+      link.isDeaf = true;
+      await cluster.clock.advance(5_000);
+
+      expect(call.value).toMatchObject({ code: "RAFT_TIMEOUT" });
+    },
+  );
 
   test.each(["RAFT_CONNECTION_LOST", "RAFT_TIMEOUT"])(
     "a client that loses its instance says that the bootstrap may go on: %s",
