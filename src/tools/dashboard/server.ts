@@ -57,6 +57,8 @@ export class Dashboard {
       const text = `the page cannot use port ${options.port}: ${messageOf(cause)}`;
       throw new RaftError("RAFT_ADDRESS_IN_USE", text, { cause });
     }
+    // The server goes on if it cannot accept a connection.
+    page.#server.on("error", () => undefined);
     return page;
   }
 

@@ -108,7 +108,10 @@ test("quorate status and quorate report describe every member behind a balancer"
 
   await members[2]?.stop();
   const without = await run("status", "--ready", "n3", "--timeout", "1500");
-  expect(without).toMatchObject({ code: 1, stderr: expect.stringMatching(/^n3 is not ready/) });
+  expect(without).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/^n3 is not ready: (?!.*caught up)/),
+  });
   expect(without.stdout).not.toMatch(/^n3 +\S+ +(leader|follower)/m);
 
   const waiting = run("status", "--ready", "n3");

@@ -118,9 +118,7 @@ async function untilReady(
   } catch {
     const reply = await ask(endpoint, Math.min(timeoutMs, LAST_QUESTION_MS), credentials);
     const reason =
-      "status" in reply
-        ? `RAFT_TIMEOUT: it has not caught up within ${timeoutMs} ms: ${obstacleIn(reply.status)}`
-        : describeFailure(reply.error);
+      "status" in reply ? notCaughtUp(reply.status, timeoutMs) : describeFailure(reply.error);
     return `the member at ${endpoint} is not ready: ${reason}`;
   }
 }
@@ -133,8 +131,20 @@ async function untilMemberReady(id: string, settings: ClientSettings): Promise<s
     await Promise.any(members.map((member) => member.ready(id)));
     return undefined;
   } catch {
-    return `${id} is not ready: RAFT_TIMEOUT: it has not caught up within ${settings.timeoutMs} ms`;
+    const timeoutMs = Math.min(settings.timeoutMs, LAST_QUESTION_MS);
+    const asked = settings.endpoints.map((endpoint) =>
+      clients.use(memberAt(endpoint, { ...settings, timeoutMs })).status(id),
+    );
+    const reason = await Promise.any(asked).then(
+      (found) => notCaughtUp(found, settings.timeoutMs),
+      ({ errors }: AggregateError) => describeFailure(errors[0]),
+    );
+    return `${id} is not ready: ${reason}`;
   }
+}
+
+function notCaughtUp(found: RemoteStatus, timeoutMs: number): string {
+  return `RAFT_TIMEOUT: it has not caught up within ${timeoutMs} ms: ${obstacleIn(found)}`;
 }
 
 function obstacleIn({ waitingFor, leaderHint, lastApplied }: RemoteStatus): string {
