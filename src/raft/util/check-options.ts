@@ -87,7 +87,15 @@ function isOptions(value: unknown): value is Readonly<Record<string, unknown>> {
 
 /** Adds to options that are checked later. Returns any other value unchanged, because a spread would hide it from that check. */
 export function withOptions<Given, More>(given: Given | undefined, more: More): Given & More {
-  return (given === undefined || isOptions(given) ? { ...given, ...more } : given) as Given & More;
+  const isValid = given === undefined || isOptions(given);
+  return (isValid ? { ...(given && spreadable(given)), ...more } : given) as Given & More;
+}
+
+/** Returns options that keep their `signal` in a spread or a rest pattern. An `AbortController` and a `Request` only have a getter for it. */
+export function spreadable<Given extends object>(given: Given): Given {
+  return "signal" in given && !Object.hasOwn(given, "signal")
+    ? { ...given, signal: given.signal }
+    : given;
 }
 
 /** Throws `RAFT_INVALID_OPTION` if there are problems. */

@@ -9,7 +9,7 @@
  */
 
 import { types } from "node:util";
-import { readRules, validateOptions } from "../../raft/util/check-options.ts";
+import { readRules, validateOptions, withOptions } from "../../raft/util/check-options.ts";
 import type { Calls } from "../../raft/client/calls.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import type { LogIndex, Confirmation } from "../../core/types.ts";
@@ -68,8 +68,9 @@ export class InProcessReads implements Shortcuts {
   /** Time after which a read tries the next way: first the leader, then the local member, then any member. */
   readonly #fallbackTimeoutMs: number;
   readonly #loop: ReturnType<typeof loopOf>;
-  /** The queries that have returned a promise without being `async`. */
+  /** The queries that have made a promise without being `async`, and those that have come to their end without one. */
   readonly #asynchronous = new WeakSet<object>();
+  readonly #synchronous = new WeakSet<object>();
   #member: OwnMember | undefined;
   #queries: OwnQueries | undefined;
   /** Number of calls that `#queries` has yet to answer. */
@@ -237,7 +238,7 @@ export class InProcessReads implements Shortcuts {
     options: ReadOptions,
     deadline: number,
   ): Promise<GetResult<Value>> {
-    const brief = { ...options, timeoutMs: Math.ceil(this.#fallbackTimeoutMs) };
+    const brief = withOptions(options, { timeoutMs: Math.ceil(this.#fallbackTimeoutMs) });
     return this.#store
       .get(key, (value, migration) => convert(this.#weigh(value), migration), brief, confirmation)
       .catch((error: unknown) => {
@@ -337,7 +338,13 @@ export class InProcessReads implements Shortcuts {
     }
     try {
       const given = call.arguments.map(dataOf) as never[];
-      const result = withoutContext(() => query(context as never, ...given));
+      const run = (): unknown => query(context as never, ...given);
+      // A trial is slow, so it is only for queries that may yet start an `async` function.
+      const trial = this.#synchronous.has(query) ? undefined : this.#queries?.trial;
+      const result = withoutContext(
+        trial ? () => trial(run, () => this.#asynchronous.add(query)) : run,
+      );
+      if (trial && end === undefined) this.#synchronous.add(query);
       if (isPromise(result)) {
         this.#asynchronous.add(query);
         // The query is dropped, and its next read will throw. That rejection must not end the process.
@@ -367,7 +374,9 @@ export class InProcessReads implements Shortcuts {
 
   /** Returns the options with the time that the call has left. */
   #rest(options: ReadOptions, deadline: number): ReadOptions {
-    return { ...options, timeoutMs: Math.max(1, Math.ceil(deadline - this.#clock.now())) };
+    return withOptions(options, {
+      timeoutMs: Math.max(1, Math.ceil(deadline - this.#clock.now())),
+    });
   }
 }
 

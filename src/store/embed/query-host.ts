@@ -49,11 +49,30 @@ export function queryHost(logger: Logger): {
   const store = new LevelHost();
   const bounds = { ...STORE_BOUNDS, cacheBytes: fittedCache(STORE_BOUNDS.cacheBytes) };
   const parts = { store, logger, track, survivable, onLostTurn, bounds, clock: systemClock };
-  return { store, queries: (link) => new CallerQueries(link, parts) };
+  return { store, queries: (link) => Object.assign(new CallerQueries(link, parts), { trial }) };
 }
 
 function track<Value>(run: () => Value): Value {
   return runs.run({ hasFailedRead: false }, run);
+}
+
+/** Implements `OwnQueries.trial`. */
+function trial<Value>(run: () => Value, onPromise: () => void): Value {
+  let hasPromises = false;
+  const stop = v8.promiseHooks.onInit((promise) => {
+    markPromiseAsHandled(promise);
+    hasPromises = true;
+    onPromise();
+  }) as () => void;
+  return track(() => {
+    try {
+      return run();
+    } finally {
+      stop();
+      // Its branches go on, and can make more promises before their next read fails.
+      if (hasPromises) survivable(new Error("the query is dropped"));
+    }
+  });
 }
 
 function survivable(error: Error): Error {

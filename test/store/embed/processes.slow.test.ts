@@ -120,6 +120,34 @@ describe("the file of the modules", () => {
     expect(await run(files, "main.js")).toMatch(/^.*321 ms.*\n.*promise.*\n1$/);
   });
 
+  test("queries with several branches do not end a service that reads with a lease", async () => {
+    const files = {
+      "shop.js": `
+        import { defineModule, table } from "quorate";
+        const ordersOf = async (orders) => (await orders.range()).entries.length;
+        const both = ({ users, orders }) => Promise.all([ordersOf(orders), users.get("a")]);
+        const later = async (tables) => { await 0; return await both(tables); };
+        export const shop = defineModule("shop", {
+          tables: { users: table(), orders: table() },
+          commands: { add({ users, orders }) { users.set("a", "Ann"); orders.set("a", 5); } },
+          queries: { both, later: (tables) => later(tables), name: ({ users }) => users.get("a") },
+        });`,
+      "main.js": `
+        import { embed } from "quorate";
+        import { shop } from "./shop.js";
+        process.on("unhandledRejection", (error) => console.log(error.message));
+        const db = await embed({ modules: "shop.js", consistency: "lease", logger: { info() {}, warn() {}, error() {} } });
+        const [calls, answers] = [db.use(shop), new Set()];
+        await calls.add();
+        for (let n = 0; n < 200; n += 1)
+          for (const name of ["name", "both", "later"]) answers.add(String(await calls[name]()));
+        console.log(...answers);
+        await db.close();`,
+    };
+
+    expect(await run(files, "main.js")).toBe("Ann 1,Ann");
+  });
+
   test("quorate node --modules loads a file of modules", async () => {
     const folder = await application({ "shop.js": UNTYPED });
     const [file, address] = [join(folder, "shop.js"), `127.0.0.1:${await freePorts()}`];
