@@ -25,7 +25,13 @@ import type {
 import { resultFor, type StateMachine } from "../interfaces/state-machine.ts";
 import type { Verification } from "../interfaces/verification.ts";
 import type { MachineOf } from "../../replicate/definition/json-state.ts";
-import { callRules, checkOptions, identifier, throwIfInvalid } from "../util/check-options.ts";
+import {
+  callRules,
+  checkOptions,
+  identifier,
+  throwIfInvalid,
+  withOptions,
+} from "../util/check-options.ts";
 import { format } from "../util/format.ts";
 import { orReject } from "../util/promises.ts";
 import { Calls } from "./calls.ts";
@@ -216,7 +222,10 @@ export class RaftClient<
     const { id: from } = await this.waitForLeader(options);
     const remainingMs = (options.timeoutMs ?? defaultMs) + startedAt - clock.now();
     const timeoutMs = Math.max(1, remainingMs);
-    await this.#changeMembers({ type: "transfer", target, from }, { ...options, timeoutMs });
+    await this.#changeMembers(
+      { type: "transfer", target, from },
+      withOptions(options, { timeoutMs }),
+    );
   }
 
   /**

@@ -7,10 +7,11 @@ import { encodeBackup } from "../../raft/codec/backups.ts";
 import { isRaftError, RaftError, rejection } from "../../raft/errors.ts";
 import type { CapturedState } from "../../raft/interfaces/state-machine.ts";
 import type { RemoteStatus } from "../../raft/protocol/status.ts";
+import { onAbort } from "../../raft/util/scope.ts";
 
 /** Passes a backup of the cluster of `leader` to `save`. Rejects unless `save` reads all of it and resolves. */
 export async function streamBackup<Value>(
-  { settings }: Calls,
+  { settings, closing }: Calls,
   leader: RemoteStatus,
   createdAt: number,
   save: (stream: Readable) => Value | Promise<Value>,
@@ -19,12 +20,16 @@ export async function streamBackup<Value>(
   const stream = Readable.from(encodeBackup({ ...captured, createdAt }), { objectMode: false });
   // Without a listener, an error would end the process.
   stream.on("error", () => undefined);
+  const stopWatching = onAbort(closing, () =>
+    stream.destroy(rejection("RAFT_STOPPED", "the client was closed")),
+  );
   try {
     const value = await save(stream);
     if (stream.readableEnded) return value;
     const text = "the backup is incomplete: the function has not read the stream to its end";
     throw rejection("RAFT_ABORTED", text, { cause: stream.errored ?? undefined });
   } finally {
+    stopWatching();
     stream.destroy();
     connection.close();
   }

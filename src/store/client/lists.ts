@@ -1,6 +1,6 @@
 /** Lists queues, schedules, subscriptions, locks and leases. */
 
-import { checkOptions, integer, readRules } from "../../raft/util/check-options.ts";
+import { checkOptions, integer, readRules, spreadable } from "../../raft/util/check-options.ts";
 import type { ReadOptions } from "../../raft/client/options.ts";
 import { compareText } from "../../raft/codec/text.ts";
 import type { QueueSettings, QueueReport, SubscriptionInfo } from "../jobs/protocol/jobs.ts";
@@ -84,7 +84,7 @@ export async function listLocks(
   options: ListLocksOptions,
 ): Promise<readonly LockInfo[]> {
   checkOptions(options, { ...listRules, name: nameRule });
-  const { name, ...others } = options;
+  const { name, ...others } = spreadable(options);
   const locks = await readPages(
     calls,
     others,
@@ -123,7 +123,7 @@ export async function readPages<Item, Position>(
   read: ReadPage<Item, Position>,
 ): Promise<readonly Item[]> {
   checkOptions(options, listRules);
-  const { limit = Infinity, ...rest } = options;
+  const { limit = Infinity, ...rest } = spreadable(options);
   const items: Item[] = [];
   let after: Position | undefined;
   do {

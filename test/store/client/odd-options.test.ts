@@ -79,5 +79,20 @@ test("an AbortController works as options with its signal", async () => {
 
   controller.abort();
 
-  await expect(db.put("k", 1, controller)).rejects.toMatchObject({ code: "RAFT_ABORTED" });
+  const queue = db.queue("q");
+  const calls = [
+    () => db.put("k", 1, controller),
+    () => db.deletePrefix("k", controller),
+    () => db.listLocks(controller),
+    () => db.listQueues(controller),
+    () => db.topic("t").publish(1, controller),
+    () => queue.enqueue(1, controller),
+    () => queue.send("j", "go", 1, controller),
+    () => queue.redrive(controller),
+    () => queue.deleteDeadLetters(controller),
+    () => queue.list(controller),
+  ];
+
+  for (const call of calls)
+    await expect.soft(call(), String(call)).rejects.toMatchObject({ code: "RAFT_ABORTED" });
 });

@@ -43,6 +43,18 @@ describe("the member of a folder", () => {
     expect(await ask(first, "/readyz")).toBe("200 ready\n");
   });
 
+  test("a backup that close interrupts rejects with RAFT_STOPPED", async () => {
+    const db = await start({ data: await temporaryFolder() });
+    await db.put("k", 1);
+
+    const backup = db.backup(async (stream) => {
+      await db.close();
+      await stream.toArray();
+    });
+
+    await expect(backup).rejects.toMatchObject({ code: "RAFT_STOPPED" });
+  });
+
   test("its handler does not ask the member for each request for expensive metrics", async () => {
     const db = await start({ data: await temporaryFolder() });
     await db.ready();

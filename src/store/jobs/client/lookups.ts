@@ -7,6 +7,7 @@ import {
   integer,
   oneOf,
   readRules,
+  spreadable,
 } from "../../../raft/util/check-options.ts";
 import { format } from "../../../raft/util/format.ts";
 import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
@@ -153,7 +154,15 @@ export class JobLookups {
 
   async list(options: ListJobsOptions): Promise<JobPage> {
     checkOptions(options, listRules);
-    const { state, group, waitingFor, minWaitMs, after, limit = 100, ...rest } = options;
+    const {
+      state,
+      group,
+      waitingFor,
+      minWaitMs,
+      after,
+      limit = 100,
+      ...rest
+    } = spreadable(options);
     const filter = { state, group, waitingFor, minWaitMs };
     const jobs: JobInfo[] = [];
     let next = after;

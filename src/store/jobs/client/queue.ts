@@ -11,6 +11,8 @@ import {
   throwIfInvalid,
   trueOrFalse,
   type Rules,
+  spreadable,
+  withOptions,
 } from "../../../raft/util/check-options.ts";
 import { format } from "../../../raft/util/format.ts";
 import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
@@ -287,7 +289,7 @@ export class Queue<Data = unknown, Result = unknown, Output = Data, Signals = An
     options: CallOptions & Pick<SendOptions, "id"> = {},
   ): Promise<boolean> {
     checkOptions(options, { ...callRules, id: anything });
-    const { id, ...rest } = options;
+    const { id, ...rest } = spreadable(options);
     const command = sendOperation(this.name, job, name, data, { id });
     const { result } = await this.#calls.call(command, rest);
     if (result.status === "full") throw refusedJobError(command, result);
@@ -300,7 +302,8 @@ export class Queue<Data = unknown, Result = unknown, Output = Data, Signals = An
    */
   async reschedule(id: string, options: RescheduleOptions): Promise<boolean> {
     checkOptions(options, { ...callRules, delayMs: anything, at: anything });
-    const { delayMs, at, ...rest }: CallOptions & Pick<JobOptions, "delayMs" | "at"> = options;
+    const { delayMs, at, ...rest }: CallOptions & Pick<JobOptions, "delayMs" | "at"> =
+      spreadable(options);
     if ((delayMs ?? at) === undefined) throwIfInvalid(["reschedule needs either delayMs or at"]);
     const command = { type: "reschedule", queue: this.name, id, delayMs, at: timeOf(at) } as const;
     return (await this.#calls.call(command, rest)).result.status === "ok";
@@ -404,7 +407,7 @@ export class Queue<Data = unknown, Result = unknown, Output = Data, Signals = An
     options: CallOptions & { readonly id?: string | undefined } = {},
   ): Promise<RedriveResult> {
     checkOptions(options, { ...callRules, id: anything });
-    const { id, ...rest } = options;
+    const { id, ...rest } = spreadable(options);
     const command = { type: "redrive", queue: this.name, id } as const;
     const replaced: string[] = [];
     let [count, after] = [0, 0];
@@ -431,7 +434,7 @@ export class Queue<Data = unknown, Result = unknown, Output = Data, Signals = An
     options: CallOptions & { readonly workflows?: boolean | undefined } = {},
   ): Promise<DeleteDeadLettersResult> {
     checkOptions(options, { ...callRules, workflows: trueOrFalse });
-    const { workflows: withProgress = false, ...rest } = options;
+    const { workflows: withProgress = false, ...rest } = spreadable(options);
     const deletion = { type: "delete-dead-letters", queue: this.name, withProgress } as const;
     let [deleted, kept, after] = [0, 0, 0];
     try {
@@ -505,7 +508,7 @@ export class Queue<Data = unknown, Result = unknown, Output = Data, Signals = An
     try {
       const hadSources = await endSources(this.#calls, queue, options);
       await emptyQueue(this.#calls, queue, true, options);
-      await this.deleteDeadLetters({ ...options, workflows: true });
+      await this.deleteDeadLetters(withOptions(options, { workflows: true }));
       const { result } = await this.#calls.call({ type: "remove-queue", queue }, options);
       return hadSources || result.status === "ok";
     } catch (cause) {
@@ -605,7 +608,7 @@ export class Topic<Data = unknown> {
     options: PublishOptions = {},
   ): Promise<Pick<EnqueueResult, "id" | "index"> & { readonly status: "added" | "exists" }> {
     checkOptions(options, { ...callRules, ...messageRules });
-    const { id, ...rest } = options;
+    const { id, ...rest } = spreadable(options);
     const command = jobOperation({ type: "publish", topic: this.name, data, id }, this.#ids);
     const { index, result } = await this.#calls.call(command, rest);
     if (!hasSucceeded(result)) throw refusedJobError(command, result);

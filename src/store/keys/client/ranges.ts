@@ -1,6 +1,6 @@
 /** Reads and deletes ranges of keys. All keys are relative to the prefix `base`, which is a table's prefix or empty. */
 
-import { callRules, checkOptions } from "../../../raft/util/check-options.ts";
+import { callRules, checkOptions, withOptions } from "../../../raft/util/check-options.ts";
 import { format } from "../../../raft/util/format.ts";
 import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";
@@ -80,8 +80,9 @@ export async function deletePart(
       `the prefix must be a text that is not empty, not ${format(prefix)}`,
     );
   const query = rangeQuery({ prefix, after, limit: store.bounds.itemsPerPart }, base);
-  const { entries, more } = (await store.ask(query, { ...options, consistency: "linearizable" }))
-    .answer;
+  const { entries, more } = (
+    await store.ask(query, withOptions(options, { consistency: "linearizable" } as const))
+  ).answer;
   const then = entries.map(({ key }) => ({ type: "delete", key }) as const);
   if (then.length > 0) await store.call({ type: "transaction", when: [], then, else: [] }, options);
   return { count: then.length, next: pageOf(entries, more, base).next };

@@ -4,6 +4,7 @@
  * the queries that the active release lacks.
  */
 
+import { withOptions } from "../../../raft/util/check-options.ts";
 import { READ_TYPES, type Accept, type Calls } from "../../../raft/client/calls.ts";
 import { MemberConnection } from "../../../raft/client/member-connection.ts";
 import type { CallOptions, ReadOptions } from "../../../raft/client/options.ts";
@@ -88,7 +89,7 @@ export class NearbyQueries {
       options.timeoutMs ?? usual,
       clock.now() - startedAt + attemptTimeoutMs,
     );
-    const done = await this.#try(query, { ...options, timeoutMs }, startedAt);
+    const done = await this.#try(query, withOptions(options, { timeoutMs }), startedAt);
     return done === undefined ? first : await accept(done.index, done.value);
   }
 
