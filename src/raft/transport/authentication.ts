@@ -166,8 +166,12 @@ export class Security {
         "a secret or certificates cannot be introduced at run time: start again with them",
       ]);
     const [own] = changes.tls === undefined ? [] : certificatesIn(changes.tls.cert);
-    if (own !== undefined && member !== undefined && !hasName(own, member))
-      throwIfInvalid([`the new certificate does not contain the name ${member}`]);
+    if (own !== undefined && member !== undefined) {
+      if (!hasName(own, member))
+        throwIfInvalid([`the new certificate does not contain the name ${member}`]);
+      if (callerIn(own).role !== "member")
+        throwIfInvalid(["the new certificate of a member needs OU=quorate-member"]);
+    }
     this.#loaded = loaded;
     for (const [socket, standing] of this.#open) {
       const refusal = this.#refusalOf(standing);

@@ -3,7 +3,7 @@
  * member's name and not a host name, so a member can run on any host.
  */
 
-import { X509Certificate } from "node:crypto";
+import { createPrivateKey, X509Certificate } from "node:crypto";
 import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { messageOf, RaftError } from "../errors.ts";
 import type { Caller } from "../interfaces/transport.ts";
@@ -59,7 +59,11 @@ export function secureContextOptions({ cert, key, ca }: TlsOptions): SecureConte
  */
 export function secureContextFrom(options: TlsOptions): SecureContext {
   try {
-    return createSecureContext(secureContextOptions(options));
+    const context = createSecureContext(secureContextOptions(options));
+    // OpenSSL compares only a key and a certificate of the same type.
+    if (new X509Certificate(options.cert).checkPrivateKey(createPrivateKey(options.key)))
+      return context;
+    throw new Error("the key does not belong to the certificate");
   } catch (cause) {
     throw unusable(cause);
   }

@@ -1,6 +1,6 @@
 /** Tests secrets, tokens, revocation and new credentials at run time, with real sockets. */
 
-import { X509Certificate } from "node:crypto";
+import { generateKeyPairSync, X509Certificate } from "node:crypto";
 import { once } from "node:events";
 import { connect, createServer as createTcpServer, type AddressInfo, type Socket } from "node:net";
 import { hostname } from "node:os";
@@ -451,9 +451,23 @@ describe("new credentials", () => {
     });
   });
 
+  test("a member refuses a new certificate that has its name, but not its role", async () => {
+    const ann = await TestNode.start("ann", { tls: certificate("n1") });
+
+    expect(() => ann.transport.setCredentials({ tls: certificate("operator") })).toThrow(
+      "OU=quorate-member",
+    );
+  });
+
+  const ED25519_KEY = generateKeyPairSync("ed25519").privateKey.export({
+    type: "pkcs8",
+    format: "pem",
+  });
+
   test.each([
     [{ tls: certificate("n2") }, "does not contain the name n1"],
     [{ tls: { ...certificate("n1"), key: certificate("n2").key } }, "cannot be used"],
+    [{ tls: { ...certificate("n1"), key: ED25519_KEY } }, "does not belong to the certificate"],
     [{ tls: { ...certificate("n1"), ca: "half a file" } }, "contains no certificate"],
     [{ secret }, "exclude each other"],
   ])("invalid credentials change nothing: %#", async (changes, message) => {
