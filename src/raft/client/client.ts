@@ -234,14 +234,17 @@ export class RaftClient<
    * answered, the default `timeoutMs` is an hour.
    */
   async verify(options: CallOptions = {}): Promise<Verification> {
+    const { clock } = this.#calls.settings;
+    const startedAt = clock.now();
     await this.waitForLeader(options);
     const { timeoutMs = VERIFY_TIMEOUT_MS, signal } = options;
+    const waitedMs = options.timeoutMs === undefined ? 0 : clock.now() - startedAt;
     const query = encodeMemberRequest({ type: "verify" });
     try {
       return await this.#calls.run(
         { type: "members", query, repetition: query },
         acceptVerification,
-        { timeoutMs, signal },
+        { timeoutMs: Math.max(1, timeoutMs - waitedMs), signal },
       );
     } catch (cause) {
       if (!isRaftError(cause, "RAFT_TIMEOUT")) throw cause;

@@ -9,7 +9,7 @@ import { decode, malformed } from "../codec/msgpack.ts";
 import { decodeResult } from "../protocol/encoded-result.ts";
 import { digestOf, exactQuery } from "../codec/exact-query.ts";
 import { encodeQuery } from "../protocol/requests.ts";
-import { Scope } from "../util/scope.ts";
+import { endingWith, Scope } from "../util/scope.ts";
 import type { Calls } from "./calls.ts";
 import { TwoForms } from "./operation.ts";
 import type { ReadOptions } from "./options.ts";
@@ -36,10 +36,7 @@ export function watch(
 ): AsyncIterableIterator<Answered<unknown>> {
   const { plain, text } = encoded(query);
   const scope = new Scope(calls.settings.clock);
-  const answers = answersTo(calls, plain, text, scope, signal);
-  const end = answers.return.bind(answers);
-  // The generator's own `return` would wait for the next answer, so end the scope first.
-  return Object.assign(answers, { return: () => (scope.end(), end()) });
+  return endingWith(answersTo(calls, plain, text, scope, signal), scope);
 }
 
 async function* answersTo(

@@ -220,3 +220,18 @@ export class DeadlineTimer {
     this.#at = Infinity;
   }
 }
+
+/**
+ * Makes a generator end `scope` when its consumer stops. Its own `return` would wait for the next value, and so would `throw`, which a
+ * destroyed stream calls.
+ */
+export function endingWith<Value>(
+  values: AsyncGenerator<Value, void>,
+  scope: Scope,
+): AsyncIterableIterator<Value> {
+  const [end, fail] = [values.return.bind(values), values.throw.bind(values)];
+  return Object.assign(values, {
+    return: () => (scope.end(), end()),
+    throw: (error: unknown) => (scope.end(), fail(error)),
+  });
+}

@@ -28,7 +28,7 @@ import type { Consistency } from "../../raft/node/reads.ts";
 import { decodeResult } from "../../raft/protocol/encoded-result.ts";
 import { orReject } from "../../raft/util/promises.ts";
 import { randomHex } from "../../raft/util/random.ts";
-import { Scope } from "../../raft/util/scope.ts";
+import { endingWith, Scope } from "../../raft/util/scope.ts";
 import type { StateReadOptions } from "./options.ts";
 import { ReadMeter } from "./read-meter.ts";
 import { Watch, Watches, type Select } from "../definition/watches.ts";
@@ -214,10 +214,7 @@ export class DefinitionCalls {
     throwIfInvalid(anyFunction("select", select));
     checkOptions(options, { signal: callRules.signal });
     const scope = new Scope(this.#member.calls.settings.clock);
-    const values = this.#values(select, scope, options.signal);
-    const end = values.return.bind(values);
-    // The generator's own `return` would wait for the next value, so end the scope first.
-    return Object.assign(values, { return: () => (scope.end(), end()) });
+    return endingWith(this.#values(select, scope, options.signal), scope);
   };
 
   #send(command: string, options: CallOptions | undefined): Promise<unknown> {

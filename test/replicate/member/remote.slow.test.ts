@@ -1,9 +1,13 @@
 /** The reads and watches of a client in another process, and the limits of inputs. The members run on a manual clock. */
 
-import { describe, expect, test } from "vitest";
+import { once } from "node:events";
+import { Readable } from "node:stream";
+import { finished } from "node:stream/promises";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { RaftClient, withClients } from "../../../src/raft/client/index.ts";
-import { defineState, jsonCommand, Notifier, Refusal } from "../../../src/raft/index.ts";
+import { defineState, jsonCommand, Notifier, RaftNode, Refusal } from "../../../src/raft/index.ts";
 import { heapLimit } from "../../../src/raft/codec/sizes.ts";
+import { pause } from "../../../src/raft/util/scope.ts";
 import { eachValue } from "../../formats/definitions.ts";
 import { Cluster } from "../../support/cluster.ts";
 import { Journal } from "../../support/journal.ts";
@@ -95,6 +99,34 @@ describe("a remote read", () => {
     await expect(settle(client.read(100_000))).rejects.toThrow("the answer has more than");
     expect((await settle(client.read(1))).answer).toHaveLength(1);
   });
+});
+
+test.each(["local", "remote"])(
+  "a %s watch that waits ends with the stream that reads it",
+  async (kind) => {
+    const { at, client, settle, clock } = await start();
+    const stream = Readable.from(kind === "local" ? at(2).watch(() => 1) : client.watch("a"));
+    await settle(once(stream, "data"));
+    await clock.advance(100);
+
+    stream.destroy(new Error("the browser has gone"));
+
+    await expect(settle(finished(stream))).rejects.toThrow("the browser has gone");
+  },
+);
+
+test("the time limit of verify includes the wait for a leader", async () => {
+  const { client, clock, settle } = await start();
+  vi.spyOn(client, "waitForLeader").mockReturnValue(pause(clock, 1500));
+  const verify = vi
+    .spyOn(RaftNode.prototype, "verify")
+    .mockReturnValue(new Promise(() => undefined));
+  onTestFinished(() => verify.mockRestore());
+  const startedAt = clock.now();
+
+  await expect(settle(client.verify({ timeoutMs: 2000 }))).rejects.toThrow("within 2000 ms");
+
+  expect(clock.now() - startedAt).toBeLessThan(2100);
 });
 
 describe("a remote watch", () => {
