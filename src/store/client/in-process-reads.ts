@@ -68,9 +68,8 @@ export class InProcessReads implements Shortcuts {
   /** Time after which a read tries the next way: first the leader, then the local member, then any member. */
   readonly #fallbackTimeoutMs: number;
   readonly #loop: ReturnType<typeof loopOf>;
-  /** The queries that have made a promise without being `async`, and those that have come to their end without one. */
+  /** The queries that have made a promise without being `async`. */
   readonly #asynchronous = new WeakSet<object>();
-  readonly #synchronous = new WeakSet<object>();
   #member: OwnMember | undefined;
   #queries: OwnQueries | undefined;
   /** Number of calls that `#queries` has yet to answer. */
@@ -317,10 +316,12 @@ export class InProcessReads implements Shortcuts {
     if (active === undefined || !member.isCurrent(active, now)) return RELEASE_KEY;
     if (!mayAnswer(this.#recordIn(active.value as string), module, call.name)) return undefined;
     let readsLeft = this.#store.bounds.ownReads;
+    const interruptions = this.#queries?.interruptions;
     // The query can catch the interruption.
     let end: { readonly run: Run } | undefined;
     const interrupt = (run?: string): never => {
       end ??= { run };
+      interruptions?.interrupt();
       throw INTERRUPTED;
     };
     const read = (key: string): Found => {
@@ -339,12 +340,8 @@ export class InProcessReads implements Shortcuts {
     try {
       const given = call.arguments.map(dataOf) as never[];
       const run = (): unknown => query(context as never, ...given);
-      // A trial is slow, so it is only for queries that may yet start an `async` function.
-      const trial = this.#synchronous.has(query) ? undefined : this.#queries?.trial;
-      const result = withoutContext(
-        trial ? () => trial(run, () => this.#asynchronous.add(query)) : run,
-      );
-      if (trial && end === undefined) this.#synchronous.add(query);
+      const onPromise = (): void => void this.#asynchronous.add(query);
+      const result = withoutContext(interruptions ? () => interruptions.run(run, onPromise) : run);
       if (isPromise(result)) {
         this.#asynchronous.add(query);
         // The query is dropped, and its next read will throw. That rejection must not end the process.

@@ -17,16 +17,23 @@ import { LevelHost } from "../../tables/leveldb/level-host.ts";
 import { CallerQueries } from "../modules/member/caller-queries.ts";
 import { MAX_QUERY_MS } from "../modules/member/query-runner.ts";
 import { STORE_BOUNDS } from "../protocol/bounds.ts";
-import type { MirrorLink, OwnQueries } from "../protocol/shared-memory.ts";
+import type { Interruptions, MirrorLink, OwnQueries } from "../protocol/shared-memory.ts";
 
 /** Node 26.13 has this function, but `@types/node` 26.6 lacks it. */
 const { markPromiseAsHandled } = util as unknown as {
   markPromiseAsHandled: (promise: Promise<unknown>) => void;
 };
 
+interface Run {
+  hasFailedRead: boolean;
+  /** Only for a query that can be interrupted: whether it has not returned yet, and what to call if it has promises. */
+  isOnStack?: boolean;
+  readonly onPromise?: () => void;
+}
+
 /** The run of a query to which the current code belongs. */
-const runs = new AsyncLocalStorage<{ hasFailedRead: boolean }>();
-let isLostTurn = false;
+const runs = new AsyncLocalStorage<Run>();
+let [isLostTurn, isInterrupting] = [false, false];
 /** Runs for `MAX_QUERY_MS` after the last failed read, because a branch can drop the error and throw one in its own words. */
 let afterFailure: NodeJS.Timeout | undefined;
 let removeHook: (() => void) | undefined;
@@ -49,30 +56,42 @@ export function queryHost(logger: Logger): {
   const store = new LevelHost();
   const bounds = { ...STORE_BOUNDS, cacheBytes: fittedCache(STORE_BOUNDS.cacheBytes) };
   const parts = { store, logger, track, survivable, onLostTurn, bounds, clock: systemClock };
-  return { store, queries: (link) => Object.assign(new CallerQueries(link, parts), { trial }) };
+  return {
+    store,
+    queries: (link) => Object.assign(new CallerQueries(link, parts), { interruptions }),
+  };
 }
 
 function track<Value>(run: () => Value): Value {
   return runs.run({ hasFailedRead: false }, run);
 }
 
-/** Implements `OwnQueries.trial`. */
-function trial<Value>(run: () => Value, onPromise: () => void): Value {
-  let hasPromises = false;
-  const stop = v8.promiseHooks.onInit((promise) => {
-    markPromiseAsHandled(promise);
-    hasPromises = true;
-    onPromise();
-  }) as () => void;
-  return track(() => {
+/** Each missing key interrupts a query. So the hook lasts only until the query returns, unless it has met a promise. */
+const interruptions: Interruptions = {
+  run(query, onPromise) {
+    const run: Run = { hasFailedRead: false, onPromise, isOnStack: true };
     try {
-      return run();
+      return runs.run(run, query);
     } finally {
-      stop();
-      // Its branches go on, and can make more promises before their next read fails.
-      if (hasPromises) survivable(new Error("the query is dropped"));
+      run.isOnStack = false;
+      if (isInterrupting) {
+        isInterrupting = false;
+        updateHook();
+      }
     }
-  });
+  },
+  interrupt() {
+    const run = runs.getStore();
+    if (run?.isOnStack !== true) return onPromiseOf(run);
+    run.hasFailedRead = isInterrupting = true;
+    updateHook();
+  },
+};
+
+/** An interrupted query has turned out to have branches, which can reject after it has returned. */
+function onPromiseOf(run: Run | undefined): void {
+  run?.onPromise?.();
+  survivable(new Error("the query is interrupted"));
 }
 
 function survivable(error: Error): Error {
@@ -99,7 +118,7 @@ function onLostTurn(isRunning: boolean): void {
 
 /** The hook slows down each promise of the thread, so it exists only while it is needed. */
 function updateHook(): void {
-  if (isLostTurn || afterFailure !== undefined || failures.size > 0) {
+  if (isLostTurn || isInterrupting || afterFailure !== undefined || failures.size > 0) {
     removeHook ??= v8.promiseHooks.onSettled(onSettled) as () => void;
   } else {
     removeHook?.();
@@ -110,4 +129,5 @@ function updateHook(): void {
 function onSettled(promise: Promise<unknown>): void {
   const run = runs.getStore();
   if (run !== undefined && (run.hasFailedRead || isLostTurn)) markPromiseAsHandled(promise);
+  if (run?.isOnStack === true && run.hasFailedRead) onPromiseOf(run);
 }

@@ -127,10 +127,12 @@ describe("the file of the modules", () => {
         const ordersOf = async (orders) => (await orders.range()).entries.length;
         const both = ({ users, orders }) => Promise.all([ordersOf(orders), users.get("a")]);
         const later = async (tables) => { await 0; return await both(tables); };
+        const nested = async (orders) => await ordersOf(orders);
+        const maybe = ({ users, orders }, isOn) => (isOn ? Promise.all([nested(orders), users.get("a")]) : "Ann");
         export const shop = defineModule("shop", {
           tables: { users: table(), orders: table() },
           commands: { add({ users, orders }) { users.set("a", "Ann"); orders.set("a", 5); } },
-          queries: { both, later: (tables) => later(tables), name: ({ users }) => users.get("a") },
+          queries: { both, maybe, later: (tables) => later(tables), name: ({ users }) => users.get("a") },
         });`,
       "main.js": `
         import { embed } from "quorate";
@@ -140,7 +142,7 @@ describe("the file of the modules", () => {
         const [calls, answers] = [db.use(shop), new Set()];
         await calls.add();
         for (let n = 0; n < 200; n += 1)
-          for (const name of ["name", "both", "later"]) answers.add(String(await calls[name]()));
+          for (const name of ["name", "both", "later", "maybe"]) answers.add(String(await calls[name](n > 150)));
         console.log(...answers);
         await db.close();`,
     };
