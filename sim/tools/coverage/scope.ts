@@ -50,6 +50,7 @@ export const NOT_SIMULATED: Readonly<Record<string, readonly string[]>> = {
     "raft/util/exchange.ts",
     "raft/util/http-responses.ts",
     "raft/util/metrics.ts",
+    "raft/util/permits.ts",
     "store/client/traces.ts",
     "integrations/http/",
     "store/metrics/",
@@ -94,7 +95,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
     replicate/draft/copier: copy; replicate/draft/views: set, delete, clear, refuse;
     raft/node/node: submit; raft/node/snapshots/taker: get size;`,
   "only HTTP, metrics, Keyv, session libraries or the command line call it": `
-    raft/node/events: get #name, #publishTurn; tables/records: recordsInSnapshot; raft/util/logging: publicText;
+    raft/node/events: get #name, #publishTurn; tables/records: recordsInSnapshot; raft/util/logging: publicText; raft/util/scope: throw;
     integrations/adapters/order: runAlone, idle; integrations/adapters/sessions: toJSON;
     store/member/command-roles: encodeAsApplication; store/protocol/plain-data: valueFromJson, typedFrom, exactJson, bytesFor, bytesInBase64;`,
   "only `connect`, `embed`, `replicate` or the command line call it, in a real process": `

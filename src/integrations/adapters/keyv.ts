@@ -1,6 +1,7 @@
 /** The store for Keyv 5 and 6, and so for cache-manager. */
 
 import type { CallOptions } from "../../raft/client/options.ts";
+import { RaftError } from "../../raft/errors.ts";
 import { systemClock } from "../../raft/interfaces/clock.ts";
 import { checkOptions } from "../../raft/util/check-options.ts";
 import { Permits } from "../../raft/util/permits.ts";
@@ -110,13 +111,17 @@ export function keyvStore(db: Client, options: KeyvStoreOptions = {}): KeyvStore
     );
   };
   const permits = new Permits(Math.ceil(settings.maxPending * BATCH_SHARE));
-  /** Gives each item of a batch its place in the order at once, but sends only some at a time. After a failure, it sends no more. */
+  /** Gives each item of a batch its place in the order at once, but sends only some at a time. Ends at the first failure, or if none ends in time. */
   const each = async <Given, Result>(
     items: Given[],
     run: (item: Given, send: Send) => Promise<Result>,
   ) => {
-    const batch = new Scope(settings.clock);
-    const send: Send = (call) => permits.run(batch, call);
+    using batch = new Scope(settings.clock);
+    const renew = (): void => {
+      if (!batch.hasEnded) batch.endAfter(settings.timeoutMs, noProgress);
+    };
+    const send: Send = (call) => permits.run(batch, () => call().finally(renew));
+    renew();
     return await Promise.all(items.map((item) => run(item, send))).finally(() => batch.end());
   };
   let isKeyv6 = false;
@@ -155,6 +160,12 @@ export function keyvStore(db: Client, options: KeyvStoreOptions = {}): KeyvStore
   });
   // The versions expect different results from `deleteMany`, and only Keyv 6 reads this property.
   return Object.defineProperty(store, "capabilities", { get: () => void (isKeyv6 = true) });
+}
+
+function noProgress(): RaftError {
+  return new RaftError("RAFT_TIMEOUT", "no call of the batch has ended in time", {
+    outcome: "unknown",
+  });
 }
 
 function visible(value: unknown): Entry | undefined {

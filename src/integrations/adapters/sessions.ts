@@ -196,6 +196,7 @@ class Sessions {
   }
 
   async all(): Promise<Session[]> {
+    await this.#order.idle();
     const sessions = [];
     for await (const { key, value, expiresInMs = 0 } of this.#db.scan({ prefix: this.#prefix })) {
       const id = key.slice(this.#prefix.length);
@@ -205,6 +206,7 @@ class Sessions {
   }
 
   async count(): Promise<number> {
+    await this.#order.idle();
     let count = 0;
     for (const entries = this.#db.scan({ prefix: this.#prefix }); !(await entries.next()).done;)
       count += 1;
@@ -212,7 +214,9 @@ class Sessions {
   }
 
   async clear(): Promise<void> {
-    await this.#order.runAlone(() => this.#db.deletePrefix(this.#prefix));
+    // Later calls do not wait, because the deletion of many sessions takes long.
+    await this.#order.idle();
+    await this.#db.deletePrefix(this.#prefix);
   }
 
   #read(key: string): ReturnType<Client["get"]> {

@@ -4,6 +4,7 @@ import { onAbort, type Scope } from "./scope.ts";
 export class Permits {
   #free: number;
   readonly #waiting = new Set<() => void>();
+  #turns = this.#waiting.values();
 
   constructor(count: number) {
     this.#free = count;
@@ -24,7 +25,8 @@ export class Permits {
     try {
       return await task();
     } finally {
-      const [next] = this.#waiting;
+      // An iterator that has ended stays so. A new one would scan all the deleted entries.
+      const next = this.#turns.next().value ?? (this.#turns = this.#waiting.values()).next().value;
       if (next === undefined) this.#free += 1;
       else {
         this.#waiting.delete(next);

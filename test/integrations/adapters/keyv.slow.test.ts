@@ -54,6 +54,21 @@ test("a batch may have more keys than its client has room for calls, and leaves 
   expect(await store.hasMany(keys)).not.toContain(true);
 });
 
+test("a batch that makes no progress ends at the time limit, and sends no more", async () => {
+  await using db = await testCluster();
+  const gate = new Gate();
+  const get = vi.spyOn(db, "get").mockReturnValue(gate.opened.then(() => ({})));
+  const batch = keyvStore(db)
+    .getMany(Array.from({ length: 1500 }, (_, n) => `k${n}`))
+    .catch((error) => error);
+
+  await db.advance(HOUR_MS);
+  gate.open();
+
+  expect(await batch).toMatchObject({ code: "RAFT_TIMEOUT" });
+  expect(get).toHaveBeenCalledTimes(1000);
+});
+
 test("the wait for earlier calls counts toward the time limit of a call", async () => {
   await using db = await testCluster();
   const [store, gate, limits] = [keyvStore(db), new Gate(), [] as unknown[]];
