@@ -29,8 +29,8 @@ export class MemberConnection {
 
   /**
    * Opens a connection to `address`, without retries. Rejects with the link's error if that fails. A request on the connection rejects with
-   * `RAFT_TIMEOUT` if its answer takes longer than `timeoutMs`. A request that waits on the member has no limit. With `isWatched`, it rejects
-   * if the member no longer answers other requests.
+   * `RAFT_TIMEOUT` if its answer takes longer than `timeoutMs`. A request that waits on the member has no limit. With `isWatched`, pings
+   * decide instead: each request rejects if the member no longer answers them, and gets much longer as long as it does.
    */
   static async open(
     address: string,

@@ -16,13 +16,13 @@ export async function streamBackup<Value>(
   createdAt: number,
   save: (stream: Readable) => Value | Promise<Value>,
 ): Promise<Value> {
-  const [connection, captured] = await capture(settings, leader);
+  const [connection, captured] = await capture(settings, leader).catch((error: unknown) => {
+    throw closing.aborted ? closed() : error;
+  });
   const stream = Readable.from(encodeBackup({ ...captured, createdAt }), { objectMode: false });
   // Without a listener, an error would end the process.
   stream.on("error", () => undefined);
-  const stopWatching = onAbort(closing, () =>
-    stream.destroy(rejection("RAFT_STOPPED", "the client was closed")),
-  );
+  const stopWatching = onAbort(closing, () => stream.destroy(closed()));
   try {
     const value = await save(stream);
     if (stream.readableEnded) return value;
@@ -33,6 +33,10 @@ export async function streamBackup<Value>(
     stream.destroy();
     connection.close();
   }
+}
+
+function closed(): RaftError {
+  return rejection("RAFT_STOPPED", "the client was closed");
 }
 
 /** Asks one member after the other. The first endpoint of `embed` is its own member, which saves a copy over the network. */
