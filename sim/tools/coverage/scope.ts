@@ -87,7 +87,7 @@ const NOT_CALLED: Readonly<Record<string, string>> = {
   "only checks options, or reports a wrong option or installation": `
     core/options: format; replicate/definition/definition: commandsRule, previous; raft/errors: cannotLoad; raft/node/node: close;
     raft/node/options: nameIn; raft/storage/checks: alreadyOpened; store/jobs/protocol/cron-fields: problemWith;
-    store/modules/protocol/indexes: tooManyValues;`,
+    store/modules/protocol/indexes: tooManyValues; raft/server/sessions: awaited;`,
   "only gives types, or completes an interface": `
     raft/client/member-client: close; replicate/definition/definition: defineState; store/member/state-machine: apply;`,
   "only the model checker, `simulate`, tests or users of `quorate/core` call it": `

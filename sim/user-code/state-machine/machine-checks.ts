@@ -100,7 +100,7 @@ export class MachineChecks {
         if (isReleasing && innerOf(await this.#replays.at(index))?.header.version === 0)
           return undefined;
         const expected = isRead
-          ? (await this.#replays.at(index)).query(request.query)
+          ? (await this.#replays.at(index)).query(request.query, index)
           : await this.#replays.resultAt(index);
         // An asynchronous query may read a newer state, so its answer cannot be compared.
         if (isRead && expected instanceof Promise) {

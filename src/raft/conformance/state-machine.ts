@@ -96,8 +96,13 @@ function namingRules<Subject>(tests: Tests<Subject>): Tests<Subject> {
   const named = Object.entries(tests).map(([rule, test]) => {
     const fail = (error: unknown): never => {
       const failure = error instanceof Error ? error : new Error(String(error));
-      failure.message = `the state machine breaks the rule "${rule}": ${failure.message}`;
-      throw failure;
+      const value = `the state machine breaks the rule "${rule}": ${failure.message}`;
+      // The message of a `DOMException` has no setter.
+      throw Object.defineProperty(failure, "message", {
+        value,
+        writable: true,
+        configurable: true,
+      });
     };
     return [rule, (subject: Subject) => test(subject).catch(fail)] as const;
   });

@@ -24,6 +24,8 @@ import { Timeline } from "./timeline.ts";
 import type { CommandRights } from "./authorization.ts";
 import type { ExtendedMachine, Hooks } from "../interfaces/hooks/hooks.ts";
 import type { Serving } from "../interfaces/hooks/serving.ts";
+import { settledResult } from "../util/promises.ts";
+import { isRaftError, messageOf, rejection } from "../errors.ts";
 
 /** Options of every member that serves clients. */
 export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep"> {
@@ -34,8 +36,8 @@ export interface ServerOptions extends Omit<SessionOptions<unknown>, "keep"> {
 /** Options for `withClients`. */
 export interface WithClientsOptions<Query = unknown> extends ServerOptions {
   /**
-   * Checks the query of a client, and returns it for the state machine. It refuses a query by throwing a `RaftError`, which the client
-   * receives. Default: the state machine gets every query.
+   * Checks the query of a client, and returns it for the state machine. It must be synchronous, and refuses a query by throwing. The client
+   * receives a `RaftError` as it is, and any other error as `RAFT_QUERY_FAILED`. Default: the state machine gets every query.
    */
   readonly parseQuery?: ((value: unknown) => Query) | undefined;
 }
@@ -130,7 +132,17 @@ export function withHooks<Result, Query, Answer, Command extends Uint8Array>(
   parts?: ServerParts<Query>,
 ): StateMachineWithClients<Result, Query, Answer, Command> {
   const { serverOf, canWait, bounds = BOUNDS } = parts ?? {};
-  const { clock = systemClock, parseQuery = (value): unknown => value, ...sessions } = options;
+  const { clock = systemClock, parseQuery: parse, ...sessions } = options;
+  const parseQuery = (value: unknown): unknown => {
+    try {
+      return parse === undefined ? value : settledResult("parseQuery", parse(value));
+    } catch (cause) {
+      // Any other error would close the client's connection.
+      throw isRaftError(cause)
+        ? cause
+        : rejection("RAFT_QUERY_FAILED", messageOf(cause), { cause });
+    }
+  };
   const encode = parts === undefined ? encodeResult : encodeImmutable;
   const { checkingAnswer, exactQueries, isPrepared, remark } = hooks.serving ?? {};
   const exact = exactQueries?.(stateMachine);

@@ -12,6 +12,13 @@ export function isPromise<Value>(value: Value | PromiseLike<Value>): value is Pr
   );
 }
 
+/** Returns the result of a user's check. Throws if it is a promise, whose rejection would come too late, and would end the process. */
+export function settledResult<Value>(name: string, result: Value): Value {
+  if (!isPromise(result)) return result;
+  result.then(undefined, () => undefined);
+  throw new TypeError(`${name} must be synchronous, but has returned a promise`);
+}
+
 /** Converts an exception of `call` to a rejected promise. An `async` function would add another promise. */
 export function orReject<Value>(call: () => Promise<Value>): Promise<Value> {
   try {

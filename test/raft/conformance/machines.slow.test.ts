@@ -110,6 +110,19 @@ test("each failure names its rule, also if the state machine has thrown the erro
   }
 });
 
+test("a failure keeps the message of an error that cannot be changed", async () => {
+  class Unclonable extends Tally {
+    protected override add(): Result {
+      return { name: () => "a" } as never;
+    }
+  }
+  const results = await Promise.allSettled(casesFor(Unclonable).map(({ run }) => run()));
+
+  expect(results.map(({ reason }) => reason?.message).join()).toMatch(
+    /breaks the rule .*could not be cloned/,
+  );
+});
+
 let shared = new Map<string, number>();
 
 const MISTAKES: readonly (readonly [

@@ -127,6 +127,7 @@ export async function* storedChunks(
     }
     if (bytes === undefined) return;
     progress?.add(bytes.length);
-    if (bytes.length > 0) yield bytes;
+    // Some storages return buffers. A `restore` that relies on that must not fail with the others.
+    if (bytes.length > 0) yield Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length);
   }
 }
