@@ -100,8 +100,14 @@ async function replace(
   name: string,
   successor: string | undefined,
 ): Promise<Done> {
-  const added = successor === undefined ? await samePlace(client, name) : memberFrom(successor);
-  const change: MemberChange = { remove: [name], add: [added] };
+  const given = successor === undefined ? undefined : memberFrom(successor);
+  const { members: known } = await client.waitForLeader();
+  const added = given ?? samePlace(known, name);
+  // The successor gets the same role. If the command is repeated, it may have the same name and no vote yet, or only it may be left.
+  const roles = (id: string) => known.filter((each) => each.id === id).map((each) => each.learner);
+  const former = roles(name).length > 0 ? roles(name) : roles(added.id);
+  const learner = former.length > 0 && former.every(Boolean);
+  const change: MemberChange = { remove: [name], add: [{ ...added, learner }] };
   const changed = await client.changeMembers(change);
   const text =
     added.id === name
@@ -115,15 +121,14 @@ async function cancel(client: RaftClient): Promise<Done> {
 }
 
 /** Returns the present name and address of a member whose disk is new. */
-async function samePlace(
-  client: RaftClient,
+function samePlace(
+  known: readonly MemberStatus[],
   name: string,
-): Promise<{ readonly id: string; readonly address: string }> {
-  const status = await client.waitForLeader();
-  const found = status.members.find(({ id }) => id === name);
+): { readonly id: string; readonly address: string } {
+  const found = known.find(({ id }) => id === name);
   if (found !== undefined) return { id: name, address: found.address };
   throw new UsageError(
-    `${JSON.stringify(name)} is not a member: the members are ${namesOf(sorted(status.members))}`,
+    `${JSON.stringify(name)} is not a member: the members are ${namesOf(sorted(known))}`,
   );
 }
 

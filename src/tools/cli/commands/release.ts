@@ -17,12 +17,12 @@ import { definitionOption, loadDefinition } from "../definitions.ts";
 import { Exit, UsageError } from "../failures.ts";
 import { print, tableWithHeadings } from "../terminal.ts";
 
-/** Maximum number of times that an operator's decision is sent. Only the leader keeps it, so a new leader must get it again. */
-const ATTEMPTS = 30;
+/** Default time in milliseconds for which an operator's decision is repeated. Only the leader keeps it, so a new leader must get it again. */
+const STEER_TIMEOUT_MS = 15_000;
 const PAUSE_MS = 500;
 
 export function release(command: Command): void {
-  const parent = asClient(command);
+  const parent = asClient(command, `, but ${STEER_TIMEOUT_MS} for accept and promote`);
   const run = (work: (client: Client) => Promise<Answer>): Promise<void> =>
     call(parent.opts(), connect, work);
   parent
@@ -51,7 +51,7 @@ no file. The exit code is 1 if it finds a problem, also an old one.`,
       .command(action)
       .description(summary)
       .argument("[ID]", "the release, if several are possible")
-      .action((id) => run((client) => steer(client, action, id)));
+      .action((id) => run((client) => steer(client, action, id, parent.opts().timeout)));
 }
 
 interface CheckFlags {
@@ -122,7 +122,9 @@ async function steer(
   client: Client,
   action: "accept" | "promote",
   given: string | undefined,
+  timeoutMs = STEER_TIMEOUT_MS,
 ): Promise<Answer> {
+  const deadline = performance.now() + timeoutMs;
   const isOpen = ({ isActive, instances }: ReleaseInfo): boolean =>
     action === "promote" ? !isActive : instances.some(({ state }) => state === "held");
   const all = await client.listReleases();
@@ -141,7 +143,7 @@ async function steer(
   const findings = findingsIn(all);
   if (action === "accept" && findings.length === 0)
     return { json: { id }, problem: `no instance of the release ${id} is held` };
-  for (let attempt = 0; attempt < ATTEMPTS; attempt += 1) {
+  do {
     await steerRelease(client, action, id, findings);
     await delay(PAUSE_MS);
     const releases = await client.listReleases();
@@ -156,7 +158,7 @@ async function steer(
           `The release ${id} is ${action === "promote" ? "active" : "accepted"}.`,
         ].join("\n"),
       };
-  }
+  } while (performance.now() < deadline);
   const need =
     action === "promote"
       ? "half of the instances must be ready with it, and it must not only remove commands"

@@ -1,7 +1,7 @@
 /** Tests of `quorate members` and `quorate status` with real members, and with a member that answers as the test says. */
 
 import { join } from "node:path";
-import { describe, expect, onTestFinished, test } from "vitest";
+import { describe, expect, onTestFinished, test, vi } from "vitest";
 import { freeBasePort } from "../../../../bench/ports.ts";
 import { RaftClient } from "../../../../src/raft/client/client.ts";
 import { silentLogger } from "../../../../src/raft/util/logging.ts";
@@ -322,6 +322,21 @@ To wait for it, repeat the same command. To cancel it: quorate members cancel
 `,
     });
   });
+
+  test.each([["n2"], ["n2", "n4=n4:7000"], ["n7", "n2=n2:7000"]])(
+    "replace %s keeps a learner a learner",
+    async (...names) => {
+      const place = await answering({ members: [member("n1"), member("n2", { learner: true })] });
+      const change = vi
+        .spyOn(RaftClient.prototype, "changeMembers")
+        .mockResolvedValue({ index: 6, members: [] });
+      onTestFinished(() => change.mockRestore());
+
+      await quorate("members", "replace", ...names, ...place);
+
+      expect(change.mock.calls).toMatchObject([[{ remove: [names[0]], add: [{ learner: true }] }]]);
+    },
+  );
 
   test("names the members if the one to replace does not exist", async () => {
     const place = await answering({});

@@ -93,3 +93,18 @@ test("accept stops if a finding appears that the operator has not seen", async (
   expect(ended).toMatchObject({ code: 1, stderr: expect.stringContaining("has new findings") });
   expect((await second.listReleases()).at(-1)?.instances).toMatchObject([{ state: "held" }]);
 });
+
+test("promote gives up at its --timeout", async () => {
+  const address = `127.0.0.1:${await freePorts()}`;
+  await start({ id: "n1", peers: `n1=${address}`, data: await temporaryFolder() }).then((db) =>
+    db.ready(),
+  );
+  const releases = [{ id: "0123456789abcdef", isActive: false, instances: [] }];
+  const list = vi.spyOn(Client.prototype, "listReleases").mockResolvedValue(releases);
+  onTestFinished(() => list.mockRestore());
+
+  const ended = await quorate("release", "promote", "--timeout", "3000", "--endpoints", address);
+
+  expect(ended).toMatchObject({ code: 1, stderr: expect.stringContaining("could not promote") });
+  expect(list.mock.calls.length).toBeLessThanOrEqual(8);
+});

@@ -81,6 +81,15 @@ test("--members adds members to an existing cluster, and Ctrl-C stops all of the
   expect((await quorate("log", join(folder, "n3"))).stdout).toContain('put key="k" value="v"');
 });
 
+test("without --members, a cluster of one stays one", async () => {
+  const folder = await temporaryFolder();
+  await bootstrap(folder, ["n1"]);
+
+  const { pids } = await start("--data", folder);
+
+  expect([pids.length, await readdir(folder)]).toEqual([1, ["n1"]]);
+});
+
 test("--members says how to remove members, and the last one stops if quorate start is killed", async () => {
   const folder = await temporaryFolder();
   await bootstrap(folder, ["n1", "n2", "n3"]);
