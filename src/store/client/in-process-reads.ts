@@ -70,6 +70,8 @@ export class InProcessReads implements Shortcuts {
   readonly #loop: ReturnType<typeof loopOf>;
   /** The queries that have made a promise without being `async`. */
   readonly #asynchronous = new WeakSet<object>();
+  /** The queries that have once run to their end in this thread. */
+  readonly #finished = new WeakSet<object>();
   #member: OwnMember | undefined;
   #queries: OwnQueries | undefined;
   /** Number of calls that `#queries` has yet to answer. */
@@ -341,7 +343,11 @@ export class InProcessReads implements Shortcuts {
       const given = call.arguments.map(dataOf) as never[];
       const run = (): unknown => query(context as never, ...given);
       const onPromise = (): void => void this.#asynchronous.add(query);
-      const result = withoutContext(interruptions ? () => interruptions.run(run, onPromise) : run);
+      const isNew = !this.#finished.has(query);
+      const result = withoutContext(
+        interruptions ? () => interruptions.run(run, onPromise, isNew) : run,
+      );
+      if (isNew && end === undefined) this.#finished.add(query);
       if (isPromise(result)) {
         this.#asynchronous.add(query);
         // The query is dropped, and its next read will throw. That rejection must not end the process.

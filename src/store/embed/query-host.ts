@@ -68,11 +68,17 @@ function track<Value>(run: () => Value): Value {
 
 /** Each missing key interrupts a query. So the hook lasts only until the query returns, unless it has met a promise. */
 const interruptions: Interruptions = {
-  run(query, onPromise) {
+  run(query, onPromise, isNew) {
+    const onInit = (promise: Promise<unknown>): void => {
+      markPromiseAsHandled(promise);
+      onPromise();
+    };
+    const removeOwnHook = isNew ? (v8.promiseHooks.onInit(onInit) as () => void) : undefined;
     const run: Run = { hasFailedRead: false, onPromise, isOnStack: true };
     try {
       return runs.run(run, query);
     } finally {
+      removeOwnHook?.();
       run.isOnStack = false;
       if (isInterrupting) {
         isInterrupting = false;

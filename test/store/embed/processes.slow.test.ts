@@ -127,12 +127,14 @@ describe("the file of the modules", () => {
         const ordersOf = async (orders) => (await orders.range()).entries.length;
         const both = ({ users, orders }) => Promise.all([ordersOf(orders), users.get("a")]);
         const later = async (tables) => { await 0; return await both(tables); };
+        const check = async () => { throw new Error("no id"); };
+        const failing = ({ users }) => Promise.all([check(), users.get("uncached")]);
         const nested = async (orders) => await ordersOf(orders);
         const maybe = ({ users, orders }, isOn) => (isOn ? Promise.all([nested(orders), users.get("a")]) : "Ann");
         export const shop = defineModule("shop", {
           tables: { users: table(), orders: table() },
           commands: { add({ users, orders }) { users.set("a", "Ann"); orders.set("a", 5); } },
-          queries: { both, maybe, later: (tables) => later(tables), name: ({ users }) => users.get("a") },
+          queries: { both, failing, maybe, later: (tables) => later(tables), name: ({ users }) => users.get("a") },
         });`,
       "main.js": `
         import { embed } from "quorate";
@@ -143,11 +145,11 @@ describe("the file of the modules", () => {
         await calls.add();
         for (let n = 0; n < 200; n += 1)
           for (const name of ["name", "both", "later", "maybe"]) answers.add(String(await calls[name](n > 150)));
-        console.log(...answers);
+        console.log(...answers, await calls.failing().catch(({ message }) => message.includes("no id")));
         await db.close();`,
     };
 
-    expect(await run(files, "main.js")).toBe("Ann 1,Ann");
+    expect(await run(files, "main.js")).toBe("Ann 1,Ann true");
   });
 
   test("quorate node --modules loads a file of modules", async () => {

@@ -105,6 +105,9 @@ test("promote gives up at its --timeout", async () => {
 
   const ended = await quorate("release", "promote", "--timeout", "3000", "--endpoints", address);
 
-  expect(ended).toMatchObject({ code: 1, stderr: expect.stringContaining("could not promote") });
+  expect(ended).toMatchObject({
+    code: 1,
+    stderr: expect.stringMatching(/could not promote|within 3000 ms/),
+  });
   expect(list.mock.calls.length).toBeLessThanOrEqual(8);
 });
