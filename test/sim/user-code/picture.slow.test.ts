@@ -2,6 +2,7 @@
  * Makes the picture in `docs/guides/test-state-machine.md`, which shows how the simulator finds a bug in a state machine:
  *
  *     PICTURE=docs/images/simulation-report.png npx vitest run test/sim/user-code/picture.slow.test.ts
+ *     pngquant --nofs --strip --force --ext .png docs/images/simulation-report.png
  */
 
 import { join } from "node:path";
