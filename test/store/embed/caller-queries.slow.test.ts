@@ -210,6 +210,9 @@ test("a branch can put the error of a read into its own words, whenever the garb
   await inCaller(db.use(mine).total);
   const [fatal, gate] = [fatalErrors(), Promise.withResolvers<void>()];
   limiter.onTaken = () => gate.promise;
+  // The branch must throw within the time limit of a query, and the collections can take longer on a slow host.
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"], shouldAdvanceTime: true });
+  onTestFinished(() => void vi.advanceTimersByTime(60_000).useRealTimers());
 
   await inCaller(db.use(mine).rewording);
   for (let round = 0; round < 3; round += 1) await setImmediate(collectGarbage());
