@@ -9,7 +9,7 @@ import type { DirectCall } from "../workload.ts";
 /** The codes with which faults can end any call. */
 const FAULT_CODES = /^RAFT_(TIMEOUT|ABORTED|STOPPED|OVERLOADED|NO_SPACE)$/;
 
-/** What the checks of one run share. `world` and `ghost` are set before the first member starts. */
+/** The objects that all checks of a run use. The application sets `world` and `ghost` before the first member starts. */
 export class Context {
   readonly program: Program;
   readonly model: ProgramModel;

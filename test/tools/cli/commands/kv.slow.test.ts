@@ -164,7 +164,7 @@ test("kv range continues after any key, and a shell runs no part of its hint", a
   expect(second).toMatchObject({ entries: [{ key: "odd/$(id)'\0b" }] });
 });
 
-test("kv watch ends on SIGTERM although nobody reads its output", async () => {
+test("kv watch exits on SIGTERM while its output pipe is full", async () => {
   const value = "x".repeat(100_000);
   const keys = Array.from({ length: 20 }, (_, n) => `unread/${n}`);
   const client = Client.connect({ endpoints: endpoints.split(","), timeoutMs: LONG_TIMEOUT_MS });
