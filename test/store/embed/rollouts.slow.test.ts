@@ -37,11 +37,12 @@ test("a call without a time limit of its own waits until its member has checked 
   const data = await temporaryFolder();
   const first = await start({ data, modules: [old] });
   const users = first.table(old, "users");
-  await Promise.all(Array.from({ length: 300 }, (_, n) => users.put(`${n}`, { email: "a" })));
+  await Promise.all(Array.from({ length: 5000 }, (_, n) => users.put(`${n}`, { email: "a" })));
   await first.close();
   let isSlow = true;
-  const slow = z.object({ email: z.string() }).refine(() => (block(isSlow ? 20 : 0), true));
-  const modules = [defineModule("shop", { version: 2, tables: { users: table(slow) } })];
+  // The dry run of a migration has no time limit, unlike the validation by a schema.
+  const slow = plain.migrate("slow", (row: User) => (block(isSlow ? 4 : 0), row));
+  const modules = [defineModule("shop", { version: 2, tables: { users: slow } })];
   const logger = new Lines();
   const db = await start({ data, modules, logger, timeoutMs: 4000 });
   await logger.shows(/leader in term/);
