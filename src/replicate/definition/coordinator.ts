@@ -10,7 +10,7 @@ import type { Announcer, LedMember, LedMembers } from "../../raft/interfaces/hoo
 import type { MachineHost, Supervised } from "../../raft/interfaces/hooks/supervised.ts";
 import type { DefinitionStatus } from "../../raft/interfaces/members.ts";
 import { format } from "../../raft/util/format.ts";
-import { describeThrown, MARK } from "./commands.ts";
+import { describeThrown, MARK, observed } from "./commands.ts";
 import { MAX_VALUE_BYTES, outlineOf, type AnyDefinition, type Outline } from "./definition.ts";
 import { encodeStart } from "./entries.ts";
 import type { Machine } from "./machine.ts";
@@ -213,7 +213,9 @@ export class Coordinator implements Supervised, Announcer {
     if (this.holdsCommands(term) || startedAt < this.#restsUntil) return undefined;
     const count = machine.activity.whileLeading;
     try {
-      const due = machine.view((state) => definition.whileLeading?.(state, { time, version }));
+      const due = observed(
+        machine.view((state) => definition.whileLeading?.(state, { time, version })),
+      );
       // JavaScript has many ways to say that nothing is due, as in `isDue && command`.
       if (due === undefined || due === null || due === false) return undefined;
       if (!Array.isArray(due))

@@ -43,7 +43,7 @@ export interface Definition<
   readonly name: string;
   /**
    * The state before the first command, of at most 8 MB as JSON. The cluster stores it once, so another value has no effect later. A new
-   * field needs a new `version`.
+   * field needs a new `version`. As in JSON, an object that it has twice becomes two objects.
    *
    * The state, inputs and results may contain JSON values, `undefined`, `Infinity`, `NaN`, `bigint`, `Map`, `Set`, `Date` and bytes. A
    * command that stores another value fails with its path, and has no effect.

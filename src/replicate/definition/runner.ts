@@ -9,7 +9,7 @@
  */
 
 import type { LogIndex, Term } from "../../core/types.ts";
-import { isError, isRaftError } from "../../raft/errors.ts";
+import { codeOf, isError, isRaftError } from "../../raft/errors.ts";
 import type { Run, Runner, RunPlace } from "../../raft/interfaces/hooks/runner.ts";
 import { recordNotifications, type Subject } from "../../raft/interfaces/waiting.ts";
 import { atLimit } from "../../raft/util/bounds.ts";
@@ -193,7 +193,7 @@ export class CommandRunner implements Runner {
         return { count: results.length, patch, texts };
       return this.#dropped(results, errorLine("RAFT_OVERLOADED", "rejected", NO_ROOM));
     } catch (error) {
-      if (!(error instanceof RangeError)) throw error;
+      if (!(error instanceof RangeError) && codeOf(error) !== "ERR_STRING_TOO_LONG") throw error;
       const text = `the changes of the command have more than ${MAX_PATCH_BYTES} bytes`;
       return this.#dropped(results, errorLine("RAFT_TOO_LARGE", "rejected", text));
     }

@@ -3,6 +3,7 @@
  * more than the selectors. The loop waits for a change, runs the selectors in slices, and wakes only the watches whose value differs.
  */
 
+import { observed } from "./commands.ts";
 import type { Machine } from "./machine.ts";
 import { digestOf } from "../../raft/codec/exact-query.ts";
 import { fromText, toText } from "../../raft/codec/values.ts";
@@ -41,7 +42,7 @@ export class Watch {
 
   readonly look: Select = (state, info) => {
     this.revision = this.#machine.revision;
-    const text = toText("answer", this.#select(state, info));
+    const text = toText("answer", observed(this.#select(state, info)));
     const seen = text.length > KEPT_LENGTH ? digestOf(text) : text;
     if (seen !== this.seen) this.#text = text;
     return (this.seen = seen);

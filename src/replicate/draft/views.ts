@@ -40,10 +40,12 @@ export class Views {
 
   /** Calls `read` with the view of `root`. */
   read<Value>(root: object, read: (view: object) => Value): Value {
+    // A view can outlive its read, and make copies that are stale by now.
+    this.#dropCopies();
     try {
       return read(this.#viewOf(root));
     } finally {
-      if (this.#copies.size > 0) for (const each of [this.#copies, this.#originals]) each.clear();
+      this.#dropCopies();
     }
   }
 
@@ -77,6 +79,10 @@ export class Views {
     this.#copies.set(item, copy);
     this.#originals.set(copy, item);
     return copy;
+  }
+
+  #dropCopies(): void {
+    if (this.#copies.size > 0) for (const each of [this.#copies, this.#originals]) each.clear();
   }
 }
 

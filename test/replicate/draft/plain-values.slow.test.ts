@@ -314,3 +314,21 @@ test.each([[42], [undefined], [null], [5n], [[[]]], [{ version: 2 }]])(
     expect(wait.isOver).toBe(true);
   },
 );
+
+test("a read gets its own date, although a view that was kept has handed one out", () => {
+  const machine = member(shelf());
+  let kept = shelf();
+  machine.read((state) => void (kept = state));
+
+  kept.at.setTime(6);
+
+  expect(machine.read(({ at }) => at.getTime())).toBe(5);
+});
+
+test("a command fails if it stores more bytes than any text can hold", () => {
+  const machine = member(shelf(), (state) => void (state.bytes = new Uint8Array(410_000_000)));
+
+  expect(machine.change).toThrow(expect.objectContaining({ code: "RAFT_TOO_LARGE" }));
+
+  expect(machine.read()).toEqual(shelf());
+});

@@ -333,3 +333,31 @@ test("the command of whileLeading is parsed once, and an invalid one is logged a
     expect.stringContaining("it must return [name, input]"),
   ]);
 });
+
+test("whileLeading sees the new date after a schema has read the old one from its input", async () => {
+  type Timer = { job: { due: Date }; runs: number };
+  const run = (state: Timer) => void ((state.runs += 1), state.job.due.setTime(1));
+  const { read, clock } = await membersOf({
+    name: "timer",
+    initial: { job: { due: new Date(0) }, runs: 0 },
+    commands: { fire: { input: z.object({ due: z.date() }), run } },
+    whileLeading: ({ job }: Timer) => job.due.getTime() === 0 && ["fire", job],
+  });
+
+  await clock.advance(1000);
+
+  expect(await read(1)).toEqual({ job: { due: new Date(1) }, runs: 1 });
+});
+
+// An unhandled rejection fails the test run.
+test("a rejected promise from a select or from whileLeading fails only that function", async () => {
+  const failing = () => Promise.reject(new Error("late"));
+  const { at, clock, settle } = await membersOf<Total>({ ...counter, whileLeading: failing });
+
+  await clock.advance(1000);
+
+  await expect(settle(at(1).watch(failing).next())).rejects.toMatchObject({
+    code: "RAFT_QUERY_FAILED",
+  });
+  expect(at(1).logger.text).toContain("whileLeading has failed: it must return [name, input]");
+});
