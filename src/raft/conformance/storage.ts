@@ -60,7 +60,7 @@ const IDENTITY: StorageIdentity = {
   clusterName: "cluster",
   name: "a",
   stateMachine: "counter",
-  newStorageId: "store-a",
+  newStorageId: "0123456789abcdef".repeat(2),
 };
 
 const RECORD: BootstrapRecord = {
@@ -80,7 +80,7 @@ const NEXT_RECORD: BootstrapRecord = {
 const LOG_TESTS: Tests<Run> = {
   async "new data holds an empty log without members"(run) {
     const { state, storageId, bootstrap } = await run.open();
-    assert.equal(storageId, "store-a");
+    assert.equal(storageId, IDENTITY.newStorageId);
     assert.equal(bootstrap, undefined);
     const empty = { currentTerm: 0, votedFor: undefined, commitIndex: 0, promiseMs: 0 };
     assert.deepEqual(state.hardState, empty);
@@ -93,8 +93,8 @@ const LOG_TESTS: Tests<Run> = {
 
   async "the storage id never changes"(run) {
     await run.open();
-    const { storageId } = await run.again({ ...IDENTITY, newStorageId: "other" });
-    assert.equal(storageId, "store-a");
+    const { storageId } = await run.again({ ...IDENTITY, newStorageId: "f".repeat(32) });
+    assert.equal(storageId, IDENTITY.newStorageId);
   },
 
   async "data of another cluster, member or state machine is refused"(run) {
@@ -156,19 +156,22 @@ const LOG_TESTS: Tests<Run> = {
     ]);
     const { configuration } = changed;
     assert.deepEqual(state.configurations.at(-1), { index: 3, configuration });
-    const read = await run.storage.readEntries({ from: 1, to: 5, maxBytes: 1_000_000 });
-    assert.deepEqual(plain(read), plain(entries));
+    assert.deepEqual(plain(await run.entries(1, 5)), plain(entries));
   },
 
   async "a read respects its size limit but returns at least one entry"(run) {
     await run.open();
     await run.write({ entries: commandsFrom(1, 50, 1) });
-    await run.write({ entries: commandsFrom(51, 60, 1) });
+    const entries = commandsFrom(51, 60, 1).map(({ index }) =>
+      command(index, 1, Buffer.alloc(100)),
+    );
+    await run.write({ entries });
     assert.deepEqual(await run.read(49, 52), ["49:1", "50:1", "51:1", "52:1"]);
-    assert.deepEqual(await run.read(3, 60, 1), ["3:1"]);
-    const some = await run.read(48, 60, 200);
-    assert.ok(some.length >= 1 && some.length < 13);
-    assert.equal(some[0], "48:1");
+    const first = await run.storage.readEntries({ from: 51, to: 60, maxBytes: 1 });
+    assert.deepEqual(plain(first), plain(entries.slice(0, 1)));
+    const some = await run.storage.readEntries({ from: 48, to: 60, maxBytes: 500 });
+    assert.ok(some.length < 13, "the entries are twice as large as maxBytes");
+    assert.equal(some[0]?.index, 48);
   },
 
   async "a later read does not change entries of an earlier one"(run) {
@@ -247,7 +250,7 @@ const LOG_TESTS: Tests<Run> = {
     assert.deepEqual(state.runs, [{ term: 1, firstIndex: 1 }]);
     assert.deepEqual(state.configurations, [emptySnapshot.configuration]);
     await run.write({ entries: [command(3, 5)] });
-    assert.deepEqual(await run.read(1, 9), ["1:1", "2:1", "3:5"]);
+    assert.deepEqual(await run.read(1, 3), ["1:1", "2:1", "3:5"]);
   },
 
   async "reading a compacted entry rejects"(run) {
@@ -297,7 +300,9 @@ const LOG_TESTS: Tests<Run> = {
     let isWritten = false;
     const write = run.write({ entries: [command(1, 1)] }).then(() => (isWritten = true));
     await run.storage.close();
-    assert.ok(isWritten);
+    // The result of the write may still be on its way through a chain of promises.
+    await new Promise((resolve) => process.nextTick(resolve));
+    assert.ok(isWritten, "close has resolved before a running write");
     await write;
     await run.storage.close();
     run.renew();
@@ -528,9 +533,19 @@ class Run {
   }
 
   /** Reads entries and returns `index:term` of each. */
-  async read(from: number, to: number, maxBytes = 1_000_000): Promise<readonly string[]> {
-    const entries = await this.storage.readEntries({ from, to, maxBytes });
-    return entries.map(({ index, term }) => `${index}:${term}`);
+  async read(from: number, to: number): Promise<readonly string[]> {
+    return (await this.entries(from, to)).map(({ index, term }) => `${index}:${term}`);
+  }
+
+  /** Reads a whole range. One call of the storage may return only its first entries. */
+  async entries(from: number, to: number): Promise<readonly Entry[]> {
+    const all: Entry[] = [];
+    while (from + all.length <= to) {
+      const some = await this.storage.readEntries({ from: from + all.length, to, maxBytes: 1e6 });
+      assert.ok(some.length > 0, `the entry ${from + all.length} is missing`);
+      all.push(...some);
+    }
+    return all;
   }
 
   async switchTo(snapshot: SnapshotMeta, fields: Partial<Write> = {}): Promise<void> {

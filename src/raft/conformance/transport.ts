@@ -367,6 +367,25 @@ const PEER_TESTS: Tests<World> = {
     await assertRefused(world, n1, n2, REMOVED.code);
     assert.deepEqual(seen[0], n1.identity);
     assert.equal(n1.refusals[0]?.refusal.reason, REMOVED.reason);
+    // The third attempt begins after the second refusal has arrived.
+    await world.until(
+      "further attempts to connect",
+      () => seen.length >= 3,
+      () => n1.transport.send(heartbeat("n1/a", "n2/a")),
+    );
+    assert.equal(n1.refusals.length, 1, "onRefused was called again with the same reason");
+  },
+
+  async "a peer that was admitted is refused later, if the member has changed its mind"(world) {
+    const [n1, n2] = await world.strangers();
+    n1.setPeers(n1, n2);
+    await world.deliver(n1, n2, heartbeat("n1/a", "n2/a"));
+    n2.admit = () => REMOVED;
+    await world.until(
+      "the refusal",
+      () => n1.refusals.some(({ refusal }) => refusal.code === REMOVED.code),
+      () => n1.transport.send(heartbeat("n1/a", "n2/a")),
+    );
   },
 
   async "a receiver that the sender refuses gets no messages"(world) {
@@ -383,7 +402,10 @@ const PEER_TESTS: Tests<World> = {
       () => n1.transport.send(heartbeat("n1/a", "n2/a")),
     );
     await world.deliver(n1, n3, heartbeat("n1/a", "n3/a"));
-    assert.deepEqual(seen[0], n2.identity);
+    assert.deepEqual(
+      seen.find(({ name }) => name === "n2"),
+      n2.identity,
+    );
     assert.deepEqual(n2.received, []);
   },
 

@@ -30,6 +30,63 @@ test("the storage suite accepts a correct storage", async () => {
   expect(await failuresOf(NaiveStorage)).toEqual([]);
 });
 
+/** Storages that use a freedom of the interface, or rely on one of its promises. */
+const VARIANTS: readonly (readonly [trait: string, Implementation: new (disk: Disk) => Storage])[] =
+  [
+    [
+      "returns one entry at a time",
+      class extends NaiveStorage {
+        override readEntries(range: EntryRange): Promise<readonly Entry[]> {
+          return super.readEntries({ ...range, to: range.from });
+        }
+      },
+    ],
+    [
+      "counts only the bytes of payloads",
+      class extends NaiveStorage {
+        override async readEntries(range: EntryRange): Promise<readonly Entry[]> {
+          let bytes = 0;
+          return (await super.readEntries({ ...range, maxBytes: Infinity })).filter((entry, at) => {
+            bytes += entry.kind === "command" ? entry.payload.length : 0;
+            return at === 0 || bytes <= range.maxBytes;
+          });
+        }
+      },
+    ],
+    [
+      "takes a missing entry for damage",
+      class extends NaiveStorage {
+        override async readEntries(range: EntryRange): Promise<readonly Entry[]> {
+          const all = await super.readEntries({ ...range, maxBytes: Infinity });
+          if (all.at(-1)?.index !== range.to) throw new Error("an entry is missing");
+          return super.readEntries(range);
+        }
+      },
+    ],
+    [
+      "keeps its id as 16 bytes",
+      class extends NaiveStorage {
+        override open(identity: StorageIdentity): Promise<OpenedStorage> {
+          const newStorageId = Buffer.from(identity.newStorageId, "hex").toString("hex");
+          return super.open({ ...identity, newStorageId });
+        }
+      },
+    ],
+    [
+      "resolves a write a few microtasks after close",
+      class extends NaiveStorage {
+        override async write(write: Write): Promise<void> {
+          await super.write(write);
+          for (let turn = 0; turn < 20; turn += 1) await Promise.resolve();
+        }
+      },
+    ],
+  ];
+
+test.each(VARIANTS)("the storage suite accepts a storage that %s", async (_, Implementation) => {
+  expect(await failuresOf(Implementation)).toEqual([]);
+});
+
 const asText = (bytes: Uint8Array): Uint8Array => Buffer.from(Buffer.from(bytes).toString());
 const in32Bits = (value: number): number => value >>> 0;
 

@@ -363,6 +363,27 @@ const MISTAKES: readonly (readonly [
     },
   ],
   [
+    "calls admitPeer only once for each peer",
+    "transport: a peer that was admitted is refused later, if the member has changed its mind",
+    class extends MemoryTransport {
+      readonly #admitted = new Set<MemoryTransport>();
+      override refuse(other: MemoryTransport): PeerRefusal | undefined {
+        const refusal = this.#admitted.has(other) ? undefined : super.refuse(other);
+        if (refusal === undefined) this.#admitted.add(other);
+        return refusal;
+      }
+    },
+  ],
+  [
+    "reports the same refusal for each attempt",
+    REFUSED_SENDER,
+    class extends MemoryTransport {
+      override refusedBy(name: string, refusal: PeerRefusal): void {
+        this.handler.onRefused(name, refusal);
+      }
+    },
+  ],
+  [
     "does not notify a peer that is refused",
     REFUSED_SENDER,
     class extends MemoryTransport {
