@@ -10,7 +10,7 @@ export abstract class ReleaseMethods {
   abstract readonly [PARTS]: Parts;
 
   /**
-   * Waits until the code of this instance is active, and its indexes and migrations are complete. A release that only has more commands counts, too. A
+   * Waits until the code of this instance is active, and its indexes and migrations are complete. A release that only has more commands or modules counts, too. A
    * client without a member waits for all instances that respond. Do not await this before your service says ready, because the rollout
    * must go on first. The call has no time limit by default. Rejects like a read.
    */

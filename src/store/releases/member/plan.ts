@@ -94,11 +94,24 @@ export function successorsIn(view: View): readonly Successor[] {
 }
 
 /** Returns whether `release` has all commands of `base` and at least one more, and the same migrations for the tables of `base`. */
-export function isExtension(release: Release, base: Release): boolean {
+function isExtension(release: Release, base: Release): boolean {
+  return release.commands.length > base.commands.length && hasAllOf(release, base);
+}
+
+/** Returns whether `active` is this release, or only has more commands or modules. It then stays active, and runs the same code. */
+export function standsFor(active: Release, release: Release): boolean {
+  if (active.id === release.id) return true;
+  const versions = new Map(active.modules.map(({ name, version }) => [name, version]));
+  return (
+    (isExtension(active, release) || (isSubset(release, active) && hasAllOf(active, release))) &&
+    release.modules.every(({ name, version }) => versions.get(name) === version)
+  );
+}
+
+function hasAllOf(release: Release, base: Release): boolean {
   const commands = new Set(release.commands);
   const migrations = new Map(release.tables.map((each) => [each.prefix, each.migrations]));
   return (
-    commands.size > base.commands.length &&
     base.commands.every((name) => commands.has(name)) &&
     base.tables.every((each) =>
       isDeepStrictEqual(migrations.get(each.prefix) ?? each.migrations, each.migrations),

@@ -22,7 +22,7 @@ import type { StoreMachine } from "../../member/state-machine.ts";
 import { findingsFor } from "./admission.ts";
 import { tablesOf, type Report } from "./check.ts";
 import { announcementIn, type Announcement, type OwnRelease, type Verdict } from "./own-release.ts";
-import { isExtension, splitIn, successorsIn, type Instance } from "./plan.ts";
+import { splitIn, standsFor, successorsIn, type Instance } from "./plan.ts";
 import { readingOf } from "./samples.ts";
 import type { Pass } from "../state/releases.ts";
 
@@ -271,7 +271,7 @@ export class Rollout {
         isReady &&
         release !== undefined &&
         active !== undefined &&
-        (release.id === active.id || isExtension(active, release)) &&
+        standsFor(active, release) &&
         !release.tables.some(({ prefix }) => running.some((each) => each.prefix === prefix)) &&
         release.indexes.every((each) => isComplete(indexIn(indexes, each))),
     );

@@ -325,6 +325,29 @@ describe("a program can list the releases, and wait for the end of a rollout", (
     expect(await done(waiting)).toBeUndefined();
   });
 
+  test("waitForRelease accepts an active release with a further module that has no command", async () => {
+    const reports = defineModule("reports", { queries: { all: () => 0 } });
+    const { db, done, deploy } = await start([plain, reports]);
+
+    for (const id of ["n2", "n3"]) await deploy(id, [plain]);
+
+    expect(await done(db.waitForRelease({ timeoutMs: 5000 }))).toBeUndefined();
+  });
+
+  test("waitForRelease waits for a new version that has lost a command", async () => {
+    const { db, done, failure, deploy, activeVersion } = await start([freezing]);
+
+    for (const id of ["n3", "n2"]) await deploy(id, [plain]);
+    expect(await activeVersion()).toBe(2);
+    expect(await failure(db.waitForRelease({ timeoutMs: 5000 }))).toMatchObject({
+      code: "RAFT_TIMEOUT",
+    });
+    await deploy("n1", [plain]);
+
+    await done(db.waitForRelease());
+    expect(await activeVersion()).toBe(1);
+  });
+
   test("listReleases names the instances and the changes", async () => {
     const { db, done, deploy } = await start([plain]);
 
