@@ -49,6 +49,7 @@ export function openApiDocument(): Record<string, unknown> {
     security: [],
     responses: {
       200: { description: "It does.", content: content(ready, "Ready", true) },
+      403: { $ref: "#/components/responses/403" },
       503: { description: "It does not.", content: failure },
     },
   };

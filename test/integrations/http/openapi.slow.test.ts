@@ -154,6 +154,14 @@ test("real requests and answers of all calls match the document", async () => {
   expect(called).toEqual(new Set(Object.keys(ROUTES)));
   const ready: unknown = await (await fetch(`${url}/readyz`)).json();
   expect(await problemsOf(["paths", "/readyz", "get", "responses", "200"], ready)).toEqual([]);
+  const foreign = await fetch(`${url}/readyz`, { headers: { origin: "https://other.example" } });
+  expect(openApiDocument()).toHaveProperty([
+    "paths",
+    "/readyz",
+    "get",
+    "responses",
+    `${foreign.status}`,
+  ]);
 });
 
 test("real errors match the document, and it refuses the malformed requests that the server refuses", async () => {
