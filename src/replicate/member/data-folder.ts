@@ -7,7 +7,7 @@
  * ```
  */
 
-import { existsSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 import { storageFailure } from "../../raft/errors.ts";
 import { readOnlyFolder } from "../../raft/storage/log/file-folder.ts";
@@ -19,9 +19,13 @@ export const GUARD = "guard";
 /** Name of the subfolder with the state. */
 export const STATE = "state";
 
-/** Whether `folder` contains data, even if it is incomplete. */
+/** Whether `folder` contains data, even if it is incomplete. Throws `RAFT_STORAGE_FAILED` if this process may not look. */
 export function hasData(folder: string): boolean {
-  return [GUARD, "log"].some((name) => existsSync(join(folder, name)));
+  try {
+    return [GUARD, "log"].some((name) => statSync(join(folder, name), { throwIfNoEntry: false }));
+  } catch (error) {
+    throw storageFailure(error, `cannot read ${folder}`);
+  }
 }
 
 /** Rejects with `RAFT_FORMAT_VERSION` if another version has written the log in `folder`, and with `RAFT_STORAGE_FAILED`. */

@@ -147,9 +147,9 @@ function hostPrefix(): string {
 
 /** Reads the name of the member in a folder, and whether its log is blank. Errors are ignored here, because the start reports them. */
 async function storedIn(data: string, { locks = true } = {}) {
-  if (!hasData(data)) return undefined;
   using folder = readOnlyFolder(data);
   try {
+    if (!hasData(data)) return undefined;
     if (locks) await folder.open();
     const log = new LogInspection(folder);
     await log.read();

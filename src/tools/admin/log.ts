@@ -4,7 +4,7 @@ import { isUtf8 } from "node:buffer";
 import { nameOf } from "../../core/bootstrap.ts";
 import { has, membersOf } from "../../core/membership.ts";
 import type { Configuration, Entry } from "../../core/types.ts";
-import type { RaftError } from "../../raft/errors.ts";
+import { storageFailure, type RaftError } from "../../raft/errors.ts";
 import { decodeCommand, FORMAT_VERSION, STORE_NAME } from "../../store/protocol/commands.ts";
 import { decodeSessionCommand } from "../../raft/codec/sessions.ts";
 import { summaryOfRun } from "../../replicate/definition/run-summary.ts";
@@ -64,8 +64,8 @@ export interface LogVerdict {
 
 /**
  * Reads the stored state and a range of log entries from the folder of a `fileStorage`, leaving out damaged records. Commands of the
- * key-value store are decoded, and those of a definition are counted by name. Rejects with `RAFT_DATA_IN_USE` while the member runs, and with `RAFT_FORMAT_VERSION` if another version has
- * written the log.
+ * key-value store are decoded, and those of a definition are counted by name. Rejects with `RAFT_DATA_IN_USE` while the member runs, with `RAFT_FORMAT_VERSION` if another version has
+ * written the log, and with `RAFT_STORAGE_FAILED` if this process may not read it.
  */
 export function readLog(path: string, { from, limit }: LogRange): Promise<LogContent> {
   return inspect(path, async (found) => {
@@ -92,10 +92,14 @@ async function inspect<Result>(
   work: (found: LogInspection) => Promise<Result>,
 ): Promise<Result> {
   using folder = readOnlyFolder(path);
-  await folder.open();
-  const found = new LogInspection(folder);
-  await found.read();
-  return await work(found);
+  try {
+    await folder.open();
+    const found = new LogInspection(folder);
+    await found.read();
+    return await work(found);
+  } catch (error) {
+    throw storageFailure(error, `cannot read the log in ${path}`);
+  }
 }
 
 function summaryOf({ header, state, damage }: LogInspection): Omit<LogContent, "entries"> {

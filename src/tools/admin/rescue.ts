@@ -1,6 +1,6 @@
 /** Makes a backup of a cluster without a leader, from the running or stopped member with the most recent log. No member is changed. */
 
-import { constants, cpSync, existsSync, mkdtempSync } from "node:fs";
+import { chmodSync, constants, cpSync, existsSync, mkdtempSync, readdirSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { basename, join, resolve } from "node:path";
 import type { MemberClient, RemoteStatus } from "../../raft/client/index.ts";
@@ -19,6 +19,7 @@ import { LogStorage } from "../../raft/storage/log/storage.ts";
 import { removeAtExit, rm } from "../../raft/util/folders.ts";
 import { randomId, systemRandom } from "../../raft/util/random.ts";
 import type { ExtendedMachine } from "../../raft/interfaces/hooks/hooks.ts";
+import { hasData as hasStoredData } from "../../replicate/member/data-folder.ts";
 import type { RescuedCopy } from "./mend-state.ts";
 import { readLog } from "./log.ts";
 
@@ -80,7 +81,14 @@ export async function rescueStopped<Member extends StoppedMember, Value>(
     const survivors = [];
     for (const member of members) {
       const { storage, ...identity } = await storageOf(member);
-      const found = await storage.open({ ...identity, newStorageId: randomId(systemRandom) });
+      const found = await storage
+        .open({ ...identity, newStorageId: randomId(systemRandom) })
+        .catch((cause: unknown) => {
+          if (typeof member !== "string" || !isRaftError(cause, "RAFT_CORRUPT")) throw cause;
+          const advice = `leave out this folder${lost === "all" ? "" : ", and declare its member lost"}`;
+          const text = `${member}: ${cause.message}. To do without the writes that only it has, ${advice}`;
+          throw new RaftError("RAFT_CORRUPT", text, { cause });
+        });
       opened.push(storage);
       const id = idOf(identity.name, found.storageId);
       survivors.push({ ...identity, ...found, id, member, storage });
@@ -178,7 +186,13 @@ function temporaryCopy(path: string, opened: { close(): Promise<void> }[]): stri
     const close = () => rm(folder, { recursive: true, force: true });
     opened.push({ close: () => close().then(() => void process.off("exit", remove)) });
     const options = { recursive: true, dereference: true, mode: constants.COPYFILE_FICLONE };
-    if (existsSync(path)) cpSync(path, copy, options);
+    try {
+      if (existsSync(path)) cpSync(path, copy, options);
+    } finally {
+      // The copy of a write-protected folder could be neither opened nor deleted.
+      for (const name of readdirSync(folder, { recursive: true, encoding: "utf8" }))
+        chmodSync(join(folder, name), 0o700);
+    }
     return copy;
   } catch (error) {
     throw storageFailure(error, `cannot copy the state to ${tmpdir()}, which TMPDIR can change`);
@@ -187,7 +201,7 @@ function temporaryCopy(path: string, opened: { close(): Promise<void> }[]): stri
 
 async function storageOf(member: StoppedMember): Promise<Exclude<StoppedMember, string>> {
   if (typeof member !== "string") return member;
-  const log = existsSync(join(member, "log")) ? await readLog(member, { limit: 1 }) : undefined;
+  const log = hasStoredData(member) ? await readLog(member, { limit: 1 }) : undefined;
   if (log === undefined || (log.id === "" && log.damage.length === 0))
     throw new RaftError("RAFT_CHANGE_UNSAFE", `${member} contains no data of a member`);
   const { clusterName, id: name, stateMachine } = log;

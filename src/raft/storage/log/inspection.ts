@@ -4,7 +4,7 @@
  */
 
 import type { Entry, LogIndex } from "../../../core/types.ts";
-import { messageOf, storageFailure, type RaftError } from "../../errors.ts";
+import { codeOf, messageOf, storageFailure, type RaftError } from "../../errors.ts";
 import type { Change, FoundRecord, SegmentHeader } from "./format.ts";
 import { entriesIn, LogReader, recoverLog } from "./read-segments.ts";
 import type { LogFolder } from "./folder.ts";
@@ -22,6 +22,9 @@ export interface Damage {
   readonly text: string;
 }
 
+/** The codes of errors that say nothing about the data, which another user or a later attempt can read. */
+const NO_DAMAGE = new Set(["EACCES", "EPERM", "ERR_ACCESS_DENIED", "EMFILE", "ENFILE", "ENOMEM"]);
+
 export class LogInspection {
   /** The state after the last intact record. If records are damaged, it lacks their changes. */
   readonly state: LogState = new LogState();
@@ -31,9 +34,7 @@ export class LogInspection {
   readonly #folder: LogFolder;
   readonly #reader = new LogReader({
     onRecord: (record) => this.#onRecord(record),
-    onDamage: (error, file, position) => {
-      this.damage.push({ file, position, text: messageOf(error) });
-    },
+    onDamage: (error, file, position) => this.#onDamage(error, file, position),
   });
 
   /** Creates an inspection of `folder`, which must ignore all changes (see `readOnlyFolder`). */
@@ -41,7 +42,7 @@ export class LogInspection {
     this.#folder = folder;
   }
 
-  /** Reads all records. Rejects with `RAFT_FORMAT_VERSION` if another version of the library has written the log. */
+  /** Reads all records. Rejects with `RAFT_FORMAT_VERSION` if another version of the library has written the log, and if a file may not be read. */
   async read(): Promise<void> {
     await this.#reader.read(this.#folder, await this.#folder.list());
   }
@@ -100,13 +101,15 @@ export class LogInspection {
       const { meta, chunks, number } = log.state.snapshot;
       await snapshots.open(log.state.snapshot, names);
       for (let chunk = 0; chunk < chunks; chunk += 1) {
-        await snapshots.read(meta.id, chunk).catch((error: unknown) => {
-          const position = chunk * SLOT_BYTES;
-          this.damage.push({ file: snapshotName(number), position, text: messageOf(error) });
-        });
+        await snapshots
+          .read(meta.id, chunk)
+          .catch((error: unknown) =>
+            this.#onDamage(error, snapshotName(number), chunk * SLOT_BYTES),
+          );
       }
       return undefined;
     } catch (error) {
+      throwUnlessDamage(error);
       return storageFailure(error, "cannot open the storage");
     } finally {
       await snapshots.close();
@@ -130,6 +133,11 @@ export class LogInspection {
     }
   }
 
+  #onDamage(error: unknown, file: string, position: number): void {
+    throwUnlessDamage(error);
+    this.damage.push({ file, position, text: messageOf(error) });
+  }
+
   #onRecord({ changes }: FoundRecord): void {
     const hasLost = this.damage.length > 0;
     this.records += 1;
@@ -146,6 +154,10 @@ export class LogInspection {
       if (!hasLost) throw error;
     }
   }
+}
+
+function throwUnlessDamage(error: unknown): void {
+  if (NO_DAMAGE.has(codeOf(error) ?? "")) throw error;
 }
 
 function entriesOf(changes: readonly Change[]): readonly Entry[] {

@@ -1,8 +1,9 @@
 /** `quorate backup --data` on the data folders of real storages. */
 
-import { readdirSync, readFileSync, rmSync, statSync } from "node:fs";
-import { join } from "node:path";
-import { expect, test } from "vitest";
+import { chmodSync, chownSync, mkdirSync, readdirSync, readFileSync } from "node:fs";
+import { rmSync, statSync, writeFileSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { storeIn } from "../../../../src/store/embed/member.ts";
 import { encodeSessionCommand } from "../../../../src/raft/codec/sessions.ts";
 import { encodeCommand } from "../../../../src/store/protocol/commands.ts";
@@ -122,4 +123,70 @@ test("the folder of another state machine is saved without its code", async () =
   await save();
 
   expect((await quorate("backup", file, "--check")).stdout).toMatch(/index 6 [^]* "counter"/);
+});
+
+test("a damaged log is named by its folder, and the backup succeeds without that folder", async () => {
+  const [intact, damaged] = [await survivor(), await survivor()];
+  const segment = join(damaged.path, "log", "segment-00000000000001");
+  writeFileSync(segment, readFileSync(segment).fill(0, 0, 8));
+  const save = (...paths: string[]) =>
+    quorate("backup", intact.file, "--copies", "--data", ...paths);
+
+  const { stderr } = await save(intact.path, damaged.path);
+
+  expect(stderr).toContain(`RAFT_CORRUPT: ${damaged.path}: `);
+  expect(stderr).toContain("leave out this folder");
+  expect(await save(intact.path)).toMatchObject({ code: 0 });
+});
+
+/** Runs `work` as the owner of all files in `folder`, but not as root, who can open files of any mode. */
+async function asUser<Result>(folder: string, work: () => Promise<Result>): Promise<Result> {
+  const names = ["", ...readdirSync(folder, { recursive: true, encoding: "utf8" })];
+  const isRoot = process.getuid?.() === 0;
+  for (const name of isRoot ? names : []) chownSync(join(folder, name), 65_534, 65_534);
+  if (isRoot) process.seteuid?.(65_534);
+  try {
+    return await work();
+  } finally {
+    if (isRoot) process.seteuid?.(0);
+    for (const name of names) chmodSync(join(folder, name), 0o700);
+  }
+}
+
+test.for(["", "guard", "log", "log/segment-00000000000001"])(
+  'a folder whose part "%s" may not be read is called neither empty nor damaged (not Windows: modes)',
+  async (name) => {
+    const { path, save } = await survivor();
+    // This loads the code, which the other user may be unable to read.
+    await quorate("log", path, "--verify").then(() => save("n1"));
+
+    const results = await asUser(dirname(path), async () => {
+      chmodSync(join(path, name), 0);
+      return [await quorate("log", path, "--verify"), await save()];
+    });
+
+    for (const { stdout, stderr } of results) {
+      expect(stdout).toBe("");
+      expect(stderr).toMatch(/^RAFT_STORAGE_FAILED: .*EACCES/);
+    }
+  },
+);
+
+test("a folder that is write-protected is saved, and leaves no copy (not Windows: modes)", async () => {
+  const { path, file, save } = await survivor();
+  await flushState(path, LAST - 2);
+  await save().then(() => rmSync(file));
+  const temporary = join(dirname(path), "temporary");
+  mkdirSync(temporary);
+  vi.stubEnv("TMPDIR", temporary);
+  onTestFinished(() => void vi.unstubAllEnvs());
+
+  const result = await asUser(dirname(path), () => {
+    for (const name of readdirSync(path, { recursive: true, encoding: "utf8" }))
+      chmodSync(join(path, name), 0o500);
+    return save();
+  });
+
+  expect(result).toMatchObject({ code: 0, stderr: "" });
+  expect(readdirSync(temporary)).toEqual([]);
 });
