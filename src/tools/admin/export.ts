@@ -4,7 +4,7 @@ import { randomUUID } from "node:crypto";
 import { openSync, closeSync, readSync, unlinkSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { rejection } from "../../raft/errors.ts";
+import { rejection, storageFailure } from "../../raft/errors.ts";
 import type { Backup } from "../../raft/interfaces/state-machine.ts";
 import { chunksIn, describeBackup, readBackup } from "../../raft/storage/backup-file.ts";
 import { PRIVATE_FILE } from "../../raft/util/folders.ts";
@@ -306,27 +306,37 @@ async function* schedulesIn({ records, counts }: Source): AsyncGenerator<string>
 
 /** Sorts lines, and buffers them in a temporary file to save memory. */
 async function* inOrder(all: AsyncIterable<Ranked>): AsyncGenerator<string> {
-  const path = join(tmpdir(), `quorate-export-${randomUUID()}`);
-  const file = openSync(path, "wx+", PRIVATE_FILE);
-  // The file stays usable while it is open, and disappears however the process ends.
-  unlinkSync(path);
+  let file: number | undefined;
   try {
     const places: Record<"part" | "order" | "start" | "length", number>[] = [];
     let end = 0;
     for await (const [line, part, order] of all) {
       const bytes = Buffer.from(line);
-      writeFileSync(file, bytes);
+      try {
+        writeFileSync((file ??= namelessFile()), bytes);
+      } catch (error) {
+        const advice = "set TMPDIR (TEMP on Windows) to a folder with room";
+        throw storageFailure(error, `cannot write a temporary file, so ${advice}`);
+      }
       places.push({ part, order, start: end, length: bytes.length });
       end += bytes.length;
     }
     places.sort((left, right) => left.part - right.part || left.order - right.order);
     for (const { start, length } of places) {
       const bytes = Buffer.allocUnsafe(length);
-      yield bytes.toString("utf8", 0, readSync(file, bytes, 0, length, start));
+      yield bytes.toString("utf8", 0, readSync(file as number, bytes, 0, length, start));
     }
   } finally {
-    closeSync(file);
+    if (file !== undefined) closeSync(file);
   }
+}
+
+/** Opens a temporary file that disappears however the process ends. */
+function namelessFile(): number {
+  const path = join(tmpdir(), `quorate-export-${randomUUID()}`);
+  const file = openSync(path, "wx+", PRIVATE_FILE);
+  unlinkSync(path);
+  return file;
 }
 
 function jobLine(head: object, job: JobContent): string {

@@ -37,6 +37,7 @@ import { badLine, dateOfField, EXPORT_FORMAT, hashOf, linesIn, OWN_KEYS } from "
 import type { Line } from "./lines.ts";
 import { tablesIn, type Module } from "../../store/modules/protocol/define-module.ts";
 import { inspectRow, lastMigrationOf, passedIfOld } from "../../store/modules/protocol/rows.ts";
+import type { MigrationInfo } from "../../store/releases/protocol.ts";
 import type { RowType } from "../../store/modules/protocol/rows.ts";
 
 /** Options for `importFile`. */
@@ -67,9 +68,6 @@ const MAX_BATCH_BYTES = 512 * 1024;
 /** The value in a line of this size is not too large, however it is encoded. At worst, `1e20` grows to 21 digits. */
 const SMALL_LINE_BYTES = MAX_VALUE_LENGTH / 8;
 
-/** Maximum number of shapes (a table and its last migration) that are checked before the import. Further ones are checked when they are written. */
-const SAMPLES = 10_000;
-
 /** Number of lines with failed rows that an error names. */
 const NAMED_LINES = 100;
 
@@ -79,8 +77,6 @@ const NO_EXPORT = `the first line of an export must be {"type":"header","format"
 
 /** Thrown if a migration throws for a row, or returns an invalid row. */
 class FailedRow extends Error {}
-
-type Sample = readonly [line: number, shape: Item["shape"]];
 
 interface Row {
   readonly key: string;
@@ -95,7 +91,7 @@ interface Item {
   readonly shape?: readonly [prefix: string, migration: string | undefined];
   readonly number: number;
   readonly kind: "keys" | "jobs" | "deadLetters";
-  /** `ids` collects the queues and ids of the jobs in the batch, because a file can have an id twice. */
+  /** `ids` collects the keys in the batch, or the queues and ids of its jobs, because a file can have one twice. */
   readonly exists: (db: Client, tx: TransactionClient, ids: Set<string>) => Promise<boolean>;
   /** Adds the item to the transaction. Returns false and adds nothing if the item has expired or is no data. */
   readonly add: (tx: TransactionClient) => boolean;
@@ -117,10 +113,9 @@ export async function importFile(
   { overwrite = false, redrive = false, modules = [], onProgress }: ImportOptions = {},
 ): Promise<ImportCounts> {
   await checkKind(path);
-  const { header, lines, samples } = await checkFile(path, modules);
   // This comes first, because it has a time limit if the cluster does not answer.
   const schedules = new Set((await db.listSchedules()).map(({ name }) => name));
-  await checkMigrations(db, samples);
+  const { header, lines } = await checkFile(path, modules, await db.listMigrations());
   const counts = {
     keys: 0,
     jobs: 0,
@@ -157,6 +152,7 @@ export async function importFile(
         const [name, options] = scheduleIn(line);
         const isKept = !overwrite && schedules.has(name);
         if (!isKept) await setSchedule(partsOf(db).leases.calls, name, options, rulesFor(header));
+        schedules.add(name);
         counts[isKept ? "kept" : "schedules"] += 1;
       } else if (item?.kind === "deadLetters" && (!redrive || line.fields["isSuperseded"] === true))
         counts.deadLetters += 1;
@@ -192,9 +188,14 @@ function rulesFor(header: Line["fields"]): typeof scheduleRules {
   return header["clusterUid"] === undefined ? scheduleRules : storedScheduleRules;
 }
 
-/** Returns the fields of the header, the number of the last line, and one line for each shape of rows. */
-async function checkFile(path: string, modules: readonly Module[]) {
-  const samples = new Map<string, Sample>();
+/** Returns the fields of the header, and the number of the last line. `begun` are the migrations of the cluster. */
+async function checkFile(
+  path: string,
+  modules: readonly Module[],
+  begun: readonly MigrationInfo[],
+) {
+  const newest = new Map(begun.map(({ module, table, name }) => [`${module}/${table}/`, name]));
+  let mismatch: Error | undefined;
   const failed = { count: 0, lines: [] as number[], first: "" };
   let [header, last] = [undefined as Line | undefined, undefined as Line | undefined];
   for await (const line of linesIn(path)) {
@@ -210,8 +211,7 @@ async function checkFile(path: string, modules: readonly Module[]) {
           throw new TypeError(
             `type must be key, job, dead-letter or schedule, not ${format(line.type)}`,
           );
-        if (samples.size < SAMPLES)
-          samples.set(JSON.stringify(item.shape ?? []), [line.number, item.shape]);
+        mismatch ??= mismatchOf(item, newest);
       }
     } catch (error) {
       if (!(error instanceof FailedRow)) throw badLine(line.number, messageOf(error));
@@ -227,26 +227,29 @@ async function checkFile(path: string, modules: readonly Module[]) {
     const advice = "correct the migration, or correct or remove these lines in a copy of the file";
     throw rejection("RAFT_INVALID_COMMAND", `${text}. For example, ${failed.first}: ${advice}`);
   }
-  if (last?.type === "end")
-    return { header: header?.fields ?? {}, lines: last.number, samples: samples.values() };
-  throw rejection(
-    "RAFT_INVALID_COMMAND",
-    'the file is incomplete: its last line must have the type "end"',
-  );
+  if (last?.type !== "end")
+    throw rejection(
+      "RAFT_INVALID_COMMAND",
+      'the file is incomplete: its last line must have the type "end"',
+    );
+  if (mismatch !== undefined) throw mismatch;
+  return { header: header?.fields ?? {}, lines: last.number };
 }
 
-async function checkMigrations(db: Client, samples: Iterable<Sample>): Promise<void> {
-  const begun = await db.listMigrations();
-  const last = new Map(begun.map(({ module, table, name }) => [`${module}/${table}/`, name]));
-  for (const [line, [prefix = "", migration] = []] of samples) {
-    if ((migration ?? "") === (last.get(prefix) ?? "")) continue;
-    if (migration === undefined) throw badLine(line, unlabelled(prefix, last.get(prefix) ?? ""));
-    const text = `line ${line}: the last migration of the row is ${migration || "none"}, but that of ${prefix} is ${last.get(prefix) ?? "none"}`;
-    throw rejection(
-      "RAFT_VERSION_MISMATCH",
-      `${text}: deploy the newest modules, and pass them to the import with --modules`,
-    );
-  }
+/** Returns the error for a row whose last migration is not the `newest` one of its table. */
+function mismatchOf(
+  { number, shape }: Item,
+  newest: ReadonlyMap<string, string>,
+): Error | undefined {
+  const [prefix = "", migration] = shape ?? [];
+  const wanted = newest.get(prefix) ?? "";
+  if ((migration ?? "") === wanted) return undefined;
+  if (migration === undefined) return badLine(number, unlabelled(prefix, wanted));
+  const text = `line ${number}: the last migration of the row is ${migration || "none"}, but that of ${prefix} is ${wanted || "none"}`;
+  return rejection(
+    "RAFT_VERSION_MISMATCH",
+    `${text}: deploy the newest modules, and pass them to the import with --modules`,
+  );
 }
 
 function checkHeader({ type, fields }: Line): void {
@@ -295,7 +298,11 @@ function itemOf(line: Line, modules: readonly Module[]): Item | undefined {
       shape: [prefixIn(key), migration],
       row,
       add,
-      exists: async (_, tx) => (await tx.get(key)) !== undefined,
+      async exists(_, tx, ids) {
+        if (ids.has(key)) return true;
+        if (row() !== undefined) ids.add(key);
+        return (await tx.get(key)) !== undefined;
+      },
     };
   }
   if (type !== "job" && type !== "dead-letter") return undefined;

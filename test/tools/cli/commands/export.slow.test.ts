@@ -10,7 +10,7 @@ import { buffer, text } from "node:stream/consumers";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { gzipSync, zstdCompressSync } from "node:zlib";
-import { expect, onTestFinished, test } from "vitest";
+import { expect, onTestFinished, test, vi } from "vitest";
 import { connect, workflow, type Client } from "../../../../src/index.ts";
 import { partsOf } from "../../../../src/store/client/client.ts";
 import { scheduleCommand } from "../../../../src/store/jobs/client/schedules.ts";
@@ -446,6 +446,53 @@ test("an import keeps a key that exists among many new ones, and writes all othe
   expect(counts).toMatchObject({ keys: 1699, kept: 1 });
   expect((await store.db.get("k700")).value).toBe("newer");
   expect(await linesOf(store)).toHaveLength(1700);
+});
+
+test.each([0, 600])(
+  "of a key that a file has twice, %i lines apart, the first counts",
+  async (gap) => {
+    const store = await startStore();
+    const twin = (value: string) => ({ type: "key", key: "twin", value });
+    const expired = { ...twin("expired"), expiresAt: "2020-01-01T00:00:00Z" };
+    const path = fileWith(store, [expired, twin("first"), ...keys(gap), twin("second")]);
+
+    expect(await importFile(store.db, path)).toMatchObject({ keys: gap + 1, kept: 1, expired: 1 });
+
+    expect((await store.db.get("twin")).value).toBe("first");
+  },
+);
+
+test("an import checks the migration of a row that follows keys with many prefixes", async () => {
+  const store = await startStore();
+  const names = Array.from({ length: 10_001 }, (_, id) => `users/${id}/name`);
+  const row = { type: "key", key: "shop/orders/1", value: {}, migration: "other" };
+  const path = fileWith(store, [...names.map((key) => ({ type: "key", key, value: "" })), row]);
+
+  await expect(importFile(store.db, path)).rejects.toMatchObject({
+    code: "RAFT_VERSION_MISMATCH",
+    outcome: "rejected",
+  });
+
+  expect(await linesOf(store)).toEqual([]);
+});
+
+test("an export needs the temporary folder only for jobs, and says how to choose another", async () => {
+  const store = await startStore();
+  await store.db.put("key", 1);
+  const choose = (name: string) =>
+    ["TMPDIR", "TEMP"].forEach((variable) => vi.stubEnv(variable, join(store.folder, name)));
+  onTestFinished(() => void vi.unstubAllEnvs());
+  choose("missing");
+  expect(await linesOf(store)).toHaveLength(1);
+  await store.db.queue("mails").enqueue(0);
+
+  await expect(linesOf(store)).rejects.toMatchObject({
+    code: "RAFT_STORAGE_FAILED",
+    message: expect.stringContaining("set TMPDIR"),
+  });
+
+  choose("");
+  expect(await linesOf(store)).toHaveLength(2);
 });
 
 test("an import keeps a job whose id exists in the cluster or earlier in the file, even if it overwrites", async () => {
