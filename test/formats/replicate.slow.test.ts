@@ -193,6 +193,37 @@ describe("the commands of the preview, which have no names", () => {
     );
   });
 
+  const add: typeof first.commands.add = (state, amount, info) => {
+    if (info.version === 2) throw new ReferenceError("totl is not defined");
+    return first.commands.add(state, amount, info);
+  };
+  const withTypo = { ...upgradedPreview, commands: { apply: applyOf({ ...first.commands, add }) } };
+
+  test("a member in another storage stops if apply throws where it has succeeded, and loses nothing", async () => {
+    const path = await copyOf(PREVIEW, "key-value-killed");
+
+    const failure = await failureOf({ ...withTypo, ...placeIn(build, "key-value", path) });
+
+    expect(failure).toMatchObject({ code: ADVICE.code });
+    const member = await start(PREVIEW, placeIn(build, "key-value", path));
+    expect(await examine(member)).toStrictEqual(recorded(PREVIEW, "key-value-killed"));
+  });
+
+  test("a start is refused if apply throws where it has succeeded, and changes no file", async () => {
+    const data = await copyOf(PREVIEW, "folder-killed");
+    const before = contentOf(data);
+
+    await expect(replicate({ ...withTypo, data, ...QUIET })).rejects.toMatchObject({
+      code: ADVICE.code,
+      message: expect.stringMatching(/unchanged/),
+    });
+
+    expect(contentOf(data)).toEqual(before);
+    expect(await examine(await start(PREVIEW, { data }))).toStrictEqual(
+      recorded(PREVIEW, "folder-killed"),
+    );
+  });
+
   test("a closed folder needs no command apply, because its snapshot has all commands", async () => {
     const data = await copyOf(PREVIEW, "folder-closed");
 

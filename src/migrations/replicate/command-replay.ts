@@ -6,6 +6,7 @@
  * a later entry. Until that comes, the state is hidden. If it cannot come, the member stops: only 0.4.0 has the means to settle that.
  */
 
+import { crc32 } from "node:zlib";
 import type { LogIndex, NodeId, Term } from "../../core/types.ts";
 import {
   commandFrom,
@@ -92,7 +93,9 @@ export class CommandReplay {
         return line && this.#command(line, entry);
       });
       this.header.changedAt = entry.index;
-      result = this.#machine.joinResults(sender, results, entry);
+      const first = this.#infoOf(entry).index - results.length + 1;
+      const keyOf = (position: number) => `${first + position} ${crc32(results[position] ?? "")}`;
+      result = this.#machine.joinResults(sender, results, keyOf);
     }
     const { failure, watermark } = this;
     if (failure === undefined) watermark?.onShown(entry);
@@ -122,15 +125,16 @@ export class CommandReplay {
     } finally {
       this.#state.thawRoot();
     }
+    const result = oldResultLine(returned);
     const [refuses, before] = [
-      isRefusal(readable(returned)),
+      result.startsWith(MARK.refusal),
       this.watermark?.outcomeOf(entry, index),
     ];
     if (refuses && before === "success")
       throw needsFormerBuild(`this code refuses command ${index} (${name}), which has succeeded`);
     if (!refuses && before === "refusal")
       throw needsFormerBuild(`this code accepts command ${index} (${name}), which was refused`);
-    return oldResultLine(returned);
+    return result;
   }
 
   #infoOf({ index, term, time }: AppliedCommand): CommandInfo {

@@ -40,7 +40,9 @@ export class EarlierFormats {
 
   /** Whether a snapshot would lack something that later entries need. */
   get isUnconfirmed(): boolean {
-    return this.replay.failure !== undefined || this.#pieces.length > 0;
+    return (
+      this.replay.failure !== undefined || this.#pieces.length > 0 || this.#unnamed.isUnconfirmed
+    );
   }
 
   get graceMs(): number {
@@ -84,14 +86,21 @@ export class EarlierFormats {
     }
   }
 
-  /** Rejects with `RAFT_FORMAT_VERSION` if the state has a value that cannot be stored. */
+  /** See `UnnamedReplay.checkEnd`. */
+  checkEnd(): void {
+    this.#unnamed.checkEnd();
+  }
+
+  /** Rejects like `checkEnd`, and with the same code if the state has a value that cannot be stored. */
   async checkState(): Promise<void> {
+    this.checkEnd();
     if (this.isActive && !this.isUnconfirmed) for await (const _ of this.snapshot());
   }
 
   /** Converts a state that was restored outside of a cluster, as its leader would. Rejects like `snapshot`. */
   async convert(place: Omit<AppliedCommand, "payload">): Promise<void> {
     if (!this.isActive) return;
+    this.checkEnd();
     const chunks = await Array.fromAsync(this.snapshot());
     await this.apply(conversionOf(chunks, 2 ** 20).map((payload) => ({ ...place, payload })));
   }

@@ -139,6 +139,7 @@ export class MixedCluster implements Supervised, Announcer, Runner {
   decide(cluster: LedCluster, members: LedMembers): Uint8Array | undefined {
     const { isActive, replay } = this.#formats;
     if (!isActive) return this.#coordinator.decide(cluster, members);
+    this.#formats.checkEnd();
     const [{ term }, { changedAt, leader }] = [cluster, replay.header];
     const all = reportsOf<OldReport>(members);
     const older = all.filter(

@@ -56,6 +56,20 @@ export class UnnamedReplay {
     if (this.#header.unnamed !== undefined) this.#fitFields(this.#definition.initial);
   }
 
+  /** Whether `apply` has thrown, and no entry has confirmed that yet. */
+  get isUnconfirmed(): boolean {
+    return (this.#header.unnamed?.exceptions[0] ?? 0) > 0;
+  }
+
+  /** Call it at the end of the log. Throws `RAFT_FORMAT_VERSION` if a command has thrown that may have been acknowledged. */
+  checkEnd(): void {
+    if (!this.isUnconfirmed) return;
+    throw new RaftError(
+      "RAFT_FORMAT_VERSION",
+      `this code throws at command ${this.#unnamed.exceptions[1]}, which may have been acknowledged: pass your former function unchanged as commands: { apply }. If you have, start all members with the former build, close them, and upgrade again`,
+    );
+  }
+
   get #header(): UnnamedHeader {
     return this.#machine.header;
   }

@@ -270,7 +270,11 @@ export class Machine {
   }
 
   /** Joins the results of a payload. If those of a batch exceed a response, its sender takes the large ones from its own member. */
-  joinResults(sender: string, results: readonly string[], { index }: AppliedCommand): string {
+  joinResults(
+    sender: string,
+    results: readonly string[],
+    keyOf: (position: number) => string,
+  ): string {
     if (sender === "") return results[0] ?? "";
     let room = this.bounds.batchResultsLength;
     if (lengthOf(results) <= room) return results.join("\n");
@@ -279,7 +283,7 @@ export class Machine {
         room -= result.length;
         return result;
       }
-      const key = `${MARK.kept}${index} ${position}`;
+      const key = MARK.kept + keyOf(position);
       this.keep?.(sender.slice(MARK.batch.length), key, result);
       return key;
     });
@@ -348,7 +352,7 @@ export class Machine {
       this.#waits.onChange();
       state.host?.logger.info(`version ${next.version} is active`);
     }
-    return this.joinResults(lines[0] as string, results, entry);
+    return this.joinResults(lines[0] as string, results, (at) => `${entry.index} ${at}`);
   }
 
   /** The leader can be the one that is wrong. If its followers stopped here, no majority would be left to repair it. */
