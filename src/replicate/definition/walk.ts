@@ -147,7 +147,9 @@ export class Walk {
     this.#hasKept = false;
     for (const end = this.values + STEP; this.values < end && stack.length > 0; this.values += 1) {
       const top = stack.at(-1) as Cursor;
-      if (!top.next()) visitor.close(stack.pop() as Cursor, stack.at(-1));
+      const hasNext = top.next();
+      if (hasNext && top.keys !== undefined) this.values += (top.key as string).length >> 6;
+      if (!hasNext) visitor.close(stack.pop() as Cursor, stack.at(-1));
       else if (isObject(top.value)) {
         const id = visitor.reopens?.(top) === true ? undefined : this.#idOf(top.value);
         if (id === undefined) visitor.open(this.#open(top.value), top);

@@ -34,6 +34,13 @@ export const HOLE: unique symbol = Symbol("hole");
 /** Maximum number of holes that one step may add to an array. Each of them takes memory in a `List`. */
 export const MAX_HOLES = 1_000_000;
 
+/**
+ * Maximum size of a `Map` or a `Set`. V8 allows twice as many, but counts deleted entries until they are half of all. Beyond this size, a
+ * patch could therefore fail, and on some members only.
+ */
+export const MAX_ENTRIES: number = 2 ** 23;
+export const TOO_MANY_ENTRIES: string = `has more than ${MAX_ENTRIES} entries, which cannot be stored: split it into several`;
+
 export const hasFields = (kind: string): boolean => kind === "Object" || kind === "bare";
 export const isOpaque = (kind: string): boolean => kind === "Date" || isBytes(kind);
 

@@ -9,12 +9,14 @@ import {
   emptyOf,
   fieldOf,
   isBytes,
+  isCollection,
   keysOf,
   kindOf,
   leafToJson,
   stepOf,
 } from "../../raft/codec/values.ts";
 import { copyOfOpaque, HOLE, indexOf, isOpaque, MAX_HOLES, type Opaque } from "./contents.ts";
+import { MAX_ENTRIES, TOO_MANY_ENTRIES } from "./contents.ts";
 
 /** The place of a value, for messages. The root has no parent. */
 export interface Place {
@@ -110,6 +112,8 @@ export class Copier {
     if (isOpaque(kind)) checkOpaque(source as Opaque, kind, this.#refuse);
     const keys = isOpaque(kind) ? undefined : keysOf(source, kind, this.#refuse);
     if (keys !== undefined) return this.#fillFields(task, keys);
+    if (isCollection(kind) && (source as Set<unknown>).size > MAX_ENTRIES)
+      this.#refuse(TOO_MANY_ENTRIES);
     if (isBytes(kind)) this.bytes.push({ ...task, source: source as Uint8Array });
     else if (Array.isArray(made))
       for (const item of source as unknown[]) made.push(this.take(item, task, made.length));

@@ -15,7 +15,7 @@
 import { isObject } from "../../raft/util/objects.ts";
 import { wasBypassed } from "./collections.ts";
 import { copyOfOpaque, isSameOpaque, keyedOf, listOf } from "./contents.ts";
-import type { Opaque } from "./contents.ts";
+import { MAX_ENTRIES, TOO_MANY_ENTRIES, type Opaque } from "./contents.ts";
 import { checkOpaque, Copier, MEMBER, pathOf, type Place } from "./copier.ts";
 import { patchOf, type Changes, type Origin } from "./diff.ts";
 import { Handles, STALE, type Handle } from "./handles.ts";
@@ -113,10 +113,12 @@ export class Draft implements Changes {
   }
 
   #checkKeys(
-    { handles }: Handle,
-    { deleted, changed, added }: KeyedOverlay,
+    collection: Handle,
+    { deleted, changed, added, size }: KeyedOverlay,
     take: (value: unknown, key: unknown) => unknown,
   ): void {
+    const { handles } = collection;
+    if (size > MAX_ENTRIES && Boolean(added?.size)) collection.fail(TOO_MANY_ENTRIES);
     for (const written of [deleted, changed, added])
       for (const key of written?.keys() ?? NONE) {
         const handle = isObject(key) ? handles.find(key) : void take(key, MEMBER);

@@ -192,3 +192,14 @@ test("records name the row, and ignore sharing and the order of fields", async (
   ]);
   expect(await recordsOf(new Set([1, 2]))).not.toEqual(await recordsOf(new Set([2, 1])));
 });
+
+test("long names of fields end a line of a snapshot, which must fit into a string", async () => {
+  const names = Array.from({ length: 20 }, (_, n) => `${n}`.padEnd(200_000, "x"));
+  const value = Object.fromEntries(names.map((name) => [name, true]));
+
+  const chunks = await Array.fromAsync(held(value).state.snapshot([], value));
+
+  const lines = Buffer.concat(chunks).toString().split("\n");
+  expect(Math.max(...lines.map(({ length }) => length))).toBeLessThan(500_000);
+  expect(Object.keys(await restored(value))).toHaveLength(20);
+});
