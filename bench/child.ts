@@ -96,8 +96,9 @@ export class Child extends EventEmitter<ChildEvents> {
   static async start(command: string, args: readonly string[], env = process.env): Promise<Child> {
     const child = new Child(watched(spawn(command, args, { env })));
     const first = await child.until(({ type }) => type === "ready" || type === "error");
-    if (first.type === "error") throw new Error(first.message);
-    return child;
+    if (first.type !== "error") return child;
+    await child.kill();
+    throw new Error(first.message);
   }
 
   get pid(): number {

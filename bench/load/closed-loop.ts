@@ -58,8 +58,7 @@ export class ClosedLoop implements Outcome {
 
   started(token: number): void {
     const writer = this.#writerOf(token);
-    if (writer !== undefined && this.#tally.isMeasuring)
-      this.#tally.took(this.#sentAt[writer] ?? 0);
+    if (writer !== undefined && this.#tally.isWarm) this.#tally.took(this.#sentAt[writer] ?? 0);
   }
 
   done(token: number): void {

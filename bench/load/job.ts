@@ -43,6 +43,8 @@ export interface Job {
   readonly perSecond?: number;
   /** Time limit of a `put` of quorate or etcd. With it, an open loop never waits for answers before it sends more. */
   readonly timeoutMs?: number;
+  /** Whether an open loop sends each operation on time, however many are unanswered. */
+  readonly isUnbounded?: boolean;
   /** Number of shared connections. An embedded load has none. */
   readonly connections: number;
   /** Size of the value of a `put`. */

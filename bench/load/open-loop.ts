@@ -8,7 +8,7 @@ import type { Job, LoadResult } from "./job.ts";
 import { Tally, type Moments } from "./tally.ts";
 import { Keys, Values, type Outcome, type Target } from "./target.ts";
 
-/** Maximum number of operations in flight, unless they have a time limit. Further ones wait, and their latency includes the wait. */
+/** Maximum number of operations in flight, unless they have a time limit or the job is unbounded. Further ones wait, and their latency includes the wait. */
 const MAX_OUTSTANDING = 4096;
 
 /** Maximum time to wait for responses after the end. */
@@ -77,20 +77,15 @@ export class OpenLoop implements Outcome {
     while (this.#nextAt < now) {
       const token = this.#free.pop();
       if (token === undefined) return;
-      if (this.#free.length === 0 && this.#job.timeoutMs !== undefined)
+      if (this.#free.length === 0 && (this.#job.timeoutMs !== undefined || this.#job.isUnbounded))
         this.#free.push(this.#tokens++);
       if (this.#tally.isMeasuring) this.#offered += 1;
-      this.#intents[token] = { at: this.#nextAt, counts: this.#counts };
+      this.#intents[token] = { at: this.#nextAt, counts: this.#tally.isWarm };
       this.#nextAt += this.#gapMs;
       const key = this.#keys.next();
       if (this.#job.operation === "put") this.#target.put(token, key, this.#values.next(), this);
       else this.#target.get(token, key, this);
     }
-  }
-
-  /** Operations that were due in the measured time count, even if they were sent later. */
-  get #counts(): boolean {
-    return this.#tally.isMeasuring || this.#tally.isOver;
   }
 }
 

@@ -6,8 +6,11 @@ import type { FromChild, Job, LoadResult } from "./job.ts";
 import { OpenLoop } from "./open-loop.ts";
 import type { Target } from "./target.ts";
 
+/** Stays the real output if the process redirects what other code prints. */
+const write = process.stdout.write.bind(process.stdout);
+
 export function tellParent(message: FromChild): void {
-  process.stdout.write(`${JSON.stringify(message)}\n`);
+  write(`${JSON.stringify(message)}\n`);
 }
 
 /**

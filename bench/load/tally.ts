@@ -40,6 +40,11 @@ export class Tally {
     return this.#phase === "measure";
   }
 
+  /** Latencies count from here on, also after the end: the longest call is the most likely to outlast the measured time. */
+  get isWarm(): boolean {
+    return this.#phase !== "warm-up" || this.#job.warmUpMs === 0;
+  }
+
   get isOver(): boolean {
     return this.#phase === "over";
   }

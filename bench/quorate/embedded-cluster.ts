@@ -65,10 +65,12 @@ export class EmbeddedSystem implements Replicated {
       address: `127.0.0.1:${base + n}`,
     }));
     const system = new EmbeddedSystem(build.name, { build: build.folder, members, ...options });
+    const launches = members.map(({ id }) => system.#launch(id));
     try {
-      await Promise.all(members.map(({ id }) => system.#launch(id)));
+      await Promise.all(launches);
       await system.#leader();
     } catch (error) {
+      await Promise.allSettled(launches);
       await system.stop();
       throw error;
     }

@@ -3,6 +3,7 @@
 import { monitorEventLoopDelay } from "node:perf_hooks";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
+import { isRaftError } from "../../src/raft/errors.ts";
 import type { RaftNode } from "../../src/raft/index.ts";
 import { Histogram } from "../load/histogram.ts";
 import type { Job, LoadResult, OwnStateJob } from "../load/job.ts";
@@ -43,23 +44,31 @@ export async function runOwnJob(member: OwnMember, job: OwnStateJob): Promise<Lo
 async function walk({ node, target }: OwnMember, perSecond?: number): Promise<LoadResult> {
   const { isLeader } = node;
   const progress = { isOver: false };
+  const lost: LoadResult[] = [];
   const work = async (): Promise<void> => {
-    for await (const _ of (await node.capture()).chunks);
-    if (isLeader) await node.verify();
+    try {
+      for await (const _ of (await node.capture()).chunks);
+      if (isLeader) await node.verify();
+    } catch (error) {
+      if (!isRaftError(error, "RAFT_NOT_LEADER")) throw error;
+      const failure = "saving or comparing the state has cost the leader its role";
+      lost.push({ ...NOTHING, failed: 1, failure });
+    }
   };
   const load = async (): Promise<LoadResult[]> => {
     const results: LoadResult[] = [];
-    const job = perSecond === undefined ? SLICE : { ...SLICE, perSecond };
+    const job = perSecond === undefined ? SLICE : { ...SLICE, perSecond, isUnbounded: true };
     while (!progress.isOver) results.push(await runLoad(target, job));
     return results;
   };
-  const [results] = await Promise.all([
+  const [loads] = await Promise.all([
     isLeader ? load() : [],
     // The load must have begun when a short walk blocks the member.
     new Promise((resolve) => setTimeout(resolve, 50))
       .then(work)
       .finally(() => (progress.isOver = true)),
   ]);
+  const results = [...lost, ...loads];
   return {
     ...NOTHING,
     latency: Histogram.of(...results.map(({ latency }) => latency)).counts,

@@ -4,7 +4,7 @@
  */
 
 import { mkdir } from "node:fs/promises";
-import { setTimeout as sleep } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { Rng } from "../../sim/simulator/util/random.ts";
 import { messageOf } from "../../src/raft/errors.ts";
@@ -127,7 +127,7 @@ const SUBJECTS: Readonly<Record<string, Subject>> = {
 };
 
 // The parent reads its messages from the standard output.
-console.log = console.info = console.error;
+process.stdout.write = process.stderr.write.bind(process.stderr);
 try {
   if (subjectName === "rows")
     await serveLargeState((given) => replicate({ ...given, id, peers, data: folder }));
@@ -147,9 +147,14 @@ function withRefusals(subject: OwnSubject): Subject {
     throw new Error("it must export stateMachine and the function workload");
   if (setUp !== undefined && typeof setUp !== "function")
     throw new Error("its export setUp must be a function");
+  let calls = 0;
   return {
     ...subject,
-    workload: (client) => Promise.resolve(workload(client)).catch(unlessRefusal),
+    workload(client) {
+      const call = Promise.resolve(workload(client)).catch(unlessRefusal);
+      // A workload that waits for no I/O would keep the timer from ending its round.
+      return (calls += 1) % 256 === 0 ? call.then(() => nextTurn()) : call;
+    },
   };
 }
 

@@ -31,7 +31,7 @@ export async function measureOwnState(run: Run, clusters: Clusters, file: string
 
 /** The usual warm-up would send far more calls than the rate, and could change the size of the state. So one round stands in for it. */
 async function measureRate(run: Run, systems: readonly EmbeddedSystem[], perSecond: number) {
-  const job = { perSecond, connections: 1 };
+  const job = { perSecond, connections: 1, isUnbounded: true, ...timesFor(run.plan, perSecond) };
   const load = { count: perSecond, unit: "offered per second" };
   run.progress.step(`${perSecond} ${WHAT} per second`);
   for (const system of systems) await run.measure(system, job);
@@ -40,6 +40,15 @@ async function measureRate(run: Run, systems: readonly EmbeddedSystem[], perSeco
     run.recordLoad(system, { what: WHAT, load, job }, measured);
     run.record(system, { what: "longest call in ms", load }, longestCallOf([measured]));
   });
+}
+
+/** Returns times that begin and end halfway between two calls. A round then counts exactly the calls of its rate, however low that is. */
+function timesFor({ warmUpMs, measureMs }: Run["plan"], perSecond: number) {
+  const gapMs = 1000 / perSecond;
+  return {
+    warmUpMs: (Math.floor(warmUpMs / gapMs) + 0.5) * gapMs,
+    measureMs: Math.max(3, Math.ceil(measureMs / gapMs)) * gapMs,
+  };
 }
 
 async function measurePauses(run: Run, system: EmbeddedSystem): Promise<void> {
@@ -76,6 +85,7 @@ async function measureRecovery(run: Run, clusters: Clusters, systems: readonly E
   await failInTurns(run, systems, scenario);
 }
 
-function longestCallOf(results: readonly Pick<LoadResult, "latency">[]): number {
-  return Histogram.of(...results.map(({ latency }) => latency)).percentile(100) / 1000;
+function longestCallOf(results: readonly Pick<LoadResult, "latency">[]): number | undefined {
+  const all = Histogram.of(...results.map(({ latency }) => latency));
+  return all.total === 0 ? undefined : all.percentile(100) / 1000;
 }

@@ -81,7 +81,8 @@ describe("a closed loop", () => {
     await vi.advanceTimersByTimeAsync(2000);
     const result = await running;
     expect(result).toMatchObject({ count: 400, elapsedMs: 1000, failed: 0 });
-    expect(Histogram.of(result.latency)).toMatchObject({ total: 400 });
+    // The last operation of each writer ends after the measured time.
+    expect(Histogram.of(result.latency).total).toBe(400 + JOB.concurrency);
     expect(Histogram.of(result.latency).percentile(50) / 1000).toBeCloseTo(10, 0);
     expect(moments).toEqual(["begin", "end"]);
   });
@@ -92,6 +93,12 @@ describe("a closed loop", () => {
     const { latency } = await running;
     const slow = latency.filter(([bucket]) => bucket > (latency[0]?.[0] ?? 0));
     expect(slow.map(([, count]) => count)).toEqual([4]);
+  });
+
+  test("a closed loop records an operation that ends after the measured time", async () => {
+    const running = new ClosedLoop(new Server(1000, 3000), JOB, momentsOf([])).run();
+    await vi.advanceTimersByTimeAsync(4000);
+    expect(Histogram.of((await running).latency).percentile(100) / 1000).toBeGreaterThan(1900);
   });
 
   test("a closed loop with a number of operations ends after them and counts them all", async () => {
@@ -188,6 +195,26 @@ describe("an open loop", () => {
     expect(Histogram.of(latency).total).toBeGreaterThanOrEqual(199);
     expect(Histogram.of(latency).percentile(60) / 1000).toBeGreaterThan(50);
     expect(Histogram.of(latency).percentile(99) / 1000).toBeGreaterThan(450);
+  });
+
+  test("an open loop without a warm-up records its first operation", async () => {
+    const running = new OpenLoop(new Server(), { ...JOB, warmUpMs: 0 }, 0.5, momentsOf([])).run();
+    await vi.advanceTimersByTimeAsync(2000);
+    expect(Histogram.of((await running).latency).total).toBe(1);
+  });
+
+  test("an unbounded open loop sends each operation on time", async () => {
+    const server = new Server(0, 1050);
+    const running = new OpenLoop(
+      server,
+      { ...JOB, isUnbounded: true },
+      10_000,
+      momentsOf([]),
+    ).run();
+    await vi.advanceTimersByTimeAsync(1000);
+    expect(server.sent).toBeGreaterThan(9900);
+    await vi.advanceTimersByTimeAsync(1000);
+    await running;
   });
 
   test("latency counts from the due time, even if too many operations are in flight", async () => {

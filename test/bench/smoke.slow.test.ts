@@ -116,7 +116,8 @@ test.each(["SIGINT", "SIGTERM"] as const)(
 test("--state-machine measures a user's definition with its storage, and names a missing export", async () => {
   const folder = await temporaryFolder();
   const machine = `import { memoryStorage } from "${ROOT}dist/bundles/src/raft/index.js";
-    export const storage = () => (console.log({ opened: true }), memoryStorage());
+    export const storage = () => (console.debug({ opened: true }), process.stdout.write("."), memoryStorage());
+    setInterval(() => undefined, 1000);
     export const stateMachine = { name: "list", initial: [], commands: { set: (all, n) => (all[n] = n), size: (all) => all.length } };`;
   await writeFile(join(folder, "half.mjs"), machine);
   await writeFile(
