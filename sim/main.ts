@@ -17,6 +17,7 @@ import { BatchReport } from "./simulator/batch/batch-report.ts";
 import { optionsFrom, taskOf, USAGE, type Options } from "./simulator/batch/command-line.ts";
 import { commandOf, runSeed, scheduleOf, type SeedResult } from "./simulator/batch/seed-run.ts";
 import { invocation } from "./simulator/util/invocation.ts";
+import { shellWord } from "./simulator/util/shell-quote.ts";
 
 /**
  * A run creates many short-lived objects. With a larger young generation, the garbage collector copies fewer of them.
@@ -73,8 +74,15 @@ async function main(args: readonly string[]): Promise<number> {
   if (options.json) process.stdout.write(`${JSON.stringify(report.summary())}\n`);
   else process.stdout.write(`\n${report.text()}\n`);
   if (!options.json && options.time !== undefined && verdict !== "violation") {
-    const others = args.join(" ").replaceAll(/ ?--(?:time|runs)[ =]\S+/g, "");
-    const longer = invocation("sim", `${others} --time ${10 * options.time}`.trim());
+    const kept = args.filter(
+      (each, at) =>
+        !/^--(time|runs|profile)(=|$)/.test(each) &&
+        !/^--(time|runs|profile)$/.test(args[at - 1] ?? ""),
+    );
+    // Without `--runs`, the default is the mix of all profiles.
+    const profile = options.profiles.length === 1 ? ["--profile", ...options.profiles] : [];
+    const words = [...profile, ...kept, "--time", `${10 * options.time}`];
+    const longer = invocation("sim", words.map(shellWord).join(" "));
     const bug = invocation("sim", "--bug list");
     process.stdout.write(`\nSearch longer:          ${longer}\nSee a bug get caught:   ${bug}\n`);
   }

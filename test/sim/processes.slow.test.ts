@@ -107,11 +107,17 @@ test("Ctrl-C ends a batch of runs, which prints its summary, also if npm repeats
 });
 
 test("--time ends a run that is not finished, and a batch without a finished run fails", async () => {
-  const args = [built("main.js"), ..."--time 1 --seconds 3600 --runs 1".split(" ")];
+  const args = [
+    built("main.js"),
+    ..."--time 1 --seconds 3600 --runs 1 --out".split(" "),
+    "my runs",
+  ];
 
   await expect(run(process.execPath, args)).rejects.toMatchObject({
     code: 1,
-    stdout: expect.stringMatching(/not count: 1\n.*shows nothing.*--seconds 3600 --time 10\n/s),
+    stdout: expect.stringMatching(
+      /not count: 1\n.*shows nothing.*--profile default --seconds 3600 --out .my runs. --time 10\n/s,
+    ),
   });
 });
 
