@@ -73,6 +73,20 @@ test("an instance of the application's own class can hold options", async () => 
   expect(await db.get("k")).toMatchObject({ expiresInMs: 5 });
 });
 
+test("an AbortController as options ends a cron job", async () => {
+  await using db = await testCluster();
+  const controller = new AbortController();
+  let runs = 0;
+  const running = db.cron("tick", { everyMs: 1000 }, () => void (runs += 1), controller);
+  await db.advance(2500);
+
+  controller.abort();
+  await db.advance(5000);
+
+  expect(runs).toBeLessThan(4);
+  await running;
+});
+
 test("an AbortController works as options with its signal", async () => {
   await using db = await testCluster();
   const controller = new AbortController();

@@ -240,21 +240,21 @@ export class JobAttempt implements Job {
   }
 
   /** Makes the job a dead letter. Any recorded progress is undone first, unless `isFinal` is set. */
-  deadLetter(reason: string, isFinal: boolean = false): NoResult {
+  readonly deadLetter = (reason: string, isFinal: boolean = false): NoResult => {
     this.#end = { claim: this.job.claim, type: "dead", reason: reasonFrom(reason), isFinal };
     return NO_VALUE;
-  }
+  };
 
-  retryAfter(delayMs: number): NoResult {
+  readonly retryAfter = (delayMs: number): NoResult => {
     const rounded = delayFrom("the delay of retryAfter", delayMs);
     this.#end = { claim: this.job.claim, type: "postponed", delayMs: rounded };
     return NO_VALUE;
-  }
+  };
 
-  progress(value: unknown): void {
+  readonly progress = (value: unknown): void => {
     const report = reportFrom(value);
     if (!this.#hasHandlerEnded) this.host.report(this.job.claim, report);
-  }
+  };
 
   /** Logs a warning about a workflow. */
   warn(text: string): void {

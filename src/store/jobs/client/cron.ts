@@ -7,6 +7,7 @@ import { isRaftError, messageOf } from "../../../raft/errors.ts";
 import {
   anyFunction,
   checkOptions,
+  spreadable,
   throwIfInvalid,
   type Rules,
 } from "../../../raft/util/check-options.ts";
@@ -92,7 +93,12 @@ export class CronJobs {
     const scope = this.#leases.scopeOf({ signal: options.signal });
     this.#running.set(name, scope);
     const queue = new Queue(this.#leases, this.#ids, `cron/${name}`);
-    const job = new RunningCron(this.#leases, scope, queue, { ...options, name, cron, handler });
+    const job = new RunningCron(this.#leases, scope, queue, {
+      ...spreadable(options),
+      name,
+      cron,
+      handler,
+    });
     return job.run().finally(() => {
       scope.end();
       scope.dispose();

@@ -127,6 +127,8 @@ export interface WorkOptions {
   /**
    * Set this if the handler is no `workflow` itself, but calls one, as in `(job, tx) => traced(() => order(job, tx))`. Default false: such a
    * call then throws `RAFT_INVALID_OPTION` and parks its job. The worker also parks the jobs that have started as workflows, instead of repeating their work.
+   *
+   * The call also resolves, with `undefined`, each time that the workflow stops before its end, as in a `sleep`. Put further work into a step.
    */
   readonly wrapsWorkflow?: boolean | undefined;
   /** Stops the worker. */

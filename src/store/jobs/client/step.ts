@@ -244,7 +244,6 @@ export class StepAttempt implements StepContext {
     const { clock, graceMs } = this.#job.host;
     return new Promise((resolve) => {
       let timer = clock.setTimer(timeoutMs, () => {
-        this.#onAbort = () => undefined;
         timer = clock.setTimer(Math.max(graceMs, ABORTED_MS), () => {
           this.#job.abandoned = Promise.all([this.#job.abandoned, running]);
           resolve(undefined);

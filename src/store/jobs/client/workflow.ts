@@ -194,7 +194,9 @@ export function workflow<Data = unknown, Result = unknown, Signals = AnySignals,
         (name: string, step: (context: StepContext) => unknown, options?: StepOptions) => {
           throwIfInvalid(anyFunction("the second argument of step", step));
           if (options !== undefined) checkOptions(options, stepRules);
-          return run.ask(name, { kind: "step", run: step, options: options ?? {} });
+          // An undo reads the options much later.
+          const kept = { ...options, backoff: options?.backoff && { ...options.backoff } };
+          return run.ask(name, { kind: "step", run: step, options: kept });
         },
       ),
       sleep: surviving((name: string, time: number | ReceiveOptions) => {

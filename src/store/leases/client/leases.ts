@@ -155,8 +155,12 @@ export class ClientLeases {
 
   /** Aborts the signals of all leases and locks, then ends the leases. Can be called more than once, and never rejects. */
   close(): Promise<void> {
-    this.#closed ??= this.#close();
-    return this.#closed;
+    if (this.#closed !== undefined) return this.#closed;
+    // The listener of a signal may call this method again before `#close` returns.
+    const { promise, resolve } = Promise.withResolvers<void>();
+    this.#closed = promise;
+    resolve(this.#close());
+    return promise;
   }
 
   async #close(): Promise<void> {

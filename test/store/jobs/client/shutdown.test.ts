@@ -1,6 +1,7 @@
 /** Tests of workers that stop: no job is lost, and no attempt counts that the worker has ended. */
 
 import { afterEach, expect, test } from "vitest";
+import { workflow } from "../../../../src/store/jobs/client/workflow.ts";
 import { TestClient } from "../../support/fake-members.ts";
 import { abortOf, finishesOf, WorkerWorld } from "../../support/workers.ts";
 
@@ -63,6 +64,19 @@ test("after graceMs, a worker aborts its handlers and returns their jobs without
   expect(await world.jobs()).toEqual(["a waiting 0", "b waiting 0"]);
   expect(world.valueOf("k")).toBeUndefined();
   expect(events).toContain("lost a 1 ignored the worker has stopped");
+});
+
+test("a step that has run out of time leaves no timer after its client has closed", async () => {
+  const { clock } = start();
+  const stuck = workflow((_, flow) => flow.step("stuck", forever, { attemptTimeoutMs: 100 }));
+  const { client } = world.work(stuck, { graceMs: 60_000 });
+  await world.enqueue("a");
+  await clock.advance(200);
+
+  await clock.settle(client.leases.close());
+  await clock.advance(2000);
+
+  expect(client.clock.timers).toBe(0);
 });
 
 test("a handler that never settles does not keep its worker or its job", async () => {
