@@ -64,7 +64,8 @@ export class TestMembers {
     this.#store = store;
     // A call may wait for another release, about which the leader only decides when time passes.
     loop.onPauseEnd = () => {
-      if (new Set(MEMBERS.map(({ id }) => this.#deployed.get(id))).size > 1) this.pass(1);
+      const [first, ...others] = MEMBERS.map(({ id }) => this.#deployed.get(id) ?? store.modules);
+      if (others.some((each) => !isDeepStrictEqual(each, first))) this.pass(1);
     };
     loop.onIdle = () => {
       // The leader needs heartbeats for this work, and calls wait for its end.

@@ -321,6 +321,19 @@ test("deploy runs two versions side by side, and calls take no time", async () =
   expect(await db.use(old).total()).toMatchObject({ code: "old" });
 });
 
+test("time stands still again after a rollout in stages", async () => {
+  const next = newBilling(2);
+  await using db = await testCluster({ modules: [oldBilling(1)] });
+  for (const members of [1, 2, 3]) await db.deploy([next], { members });
+  const before = db.now();
+
+  const increment = () =>
+    db.transaction(async (tx) => tx.put("n", Number((await tx.get("n")) ?? 0) + 1));
+  await Promise.all(Array.from({ length: 20 }, increment));
+
+  expect(db.now()).toEqual(before);
+});
+
 test("commands and queries in a test cluster see no caller's context", async () => {
   const tenant = new AsyncLocalStorage<string>();
   const look = () => tenant.getStore() ?? "none";
