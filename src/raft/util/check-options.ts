@@ -3,6 +3,7 @@
  * object has a table with one rule per option.
  */
 
+import { inspect } from "node:util";
 import { rejection } from "../errors.ts";
 import { addressFrom, expectedAddress, isReachable, isWildcard } from "./address.ts";
 import { format } from "./format.ts";
@@ -54,9 +55,7 @@ export function validateOptions(
 ): readonly string[] {
   if (!isOptions(options)) {
     const names = Object.keys(rules).join(", ");
-    // A long text may be a secret, a token or a private key that was passed without its name.
-    const given =
-      typeof options === "string" && options.length >= 16 ? "a string" : format(options);
+    const given = withoutSecret(options);
     return [
       `${parent || "the options"} must be ${isObject(options) ? "a plain" : "an"} object, not ${given}: the options are ${names}`,
     ];
@@ -150,10 +149,17 @@ export function hasMethods(...methods: readonly string[]): Rule {
     );
     if (absent.length === 0) return [];
     const lacking = isObject(value) ? `, which lacks ${absent.join(", ")}` : "";
+    // The object may be the options that were meant for a constructor, with their secret.
+    const given = isObject(value) ? inspect(value, { depth: -1 }) : withoutSecret(value);
     return [
-      `${name} must be an object with the methods ${methods.join(", ")}, not ${format(value)}${lacking}`,
+      `${name} must be an object with the methods ${methods.join(", ")}, not ${given}${lacking}`,
     ];
   };
+}
+
+/** Formats a value that is in the wrong place. A long text may be a secret, a token or a private key. */
+function withoutSecret(value: unknown): string {
+  return typeof value === "string" && value.length >= 16 ? "a string" : format(value);
 }
 
 /** Requires a nested options object that satisfies `rules`. */

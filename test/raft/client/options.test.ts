@@ -54,6 +54,13 @@ describe("invalid options of connect", () => {
     for (const mention of mentions) expect(call).toThrow(mention);
   });
 
+  test.each([{ secret: "a-secret-that-is-long" }, "a-secret-that-is-long"])(
+    "the error for a wrong link does not repeat %j",
+    (link) => {
+      expect(() => connectWith({ link })).toThrow(/^link must be an object (?!.*a-secret)/);
+    },
+  );
+
   test("connect accepts an address, several ones separated by commas, or a list", async () => {
     const text = "127.0.0.1:1, 127.0.0.1:2";
     for (const endpoints of ["127.0.0.1:1", text, ["127.0.0.1:1", "127.0.0.1:2"]]) {
