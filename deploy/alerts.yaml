@@ -12,11 +12,12 @@ groups:
           summary: "The cluster has no leader, and accepts no writes."
           guide: docs/guides/troubleshooting.md#after-the-loss-of-a-majority
       - alert: QuorateNoMetrics
-        expr: absent(quorate_voters)
+        # A cluster that you have removed on purpose raises this alert for a day.
+        expr: (group by (job, namespace) (last_over_time(quorate_voters[1d])) unless group by (job, namespace) (quorate_voters)) or on () absent(quorate_voters)
         for: 5m
         labels: { severity: critical }
         annotations:
-          summary: "No member reports metrics."
+          summary: "No member of the cluster reports metrics."
           guide: docs/guides/monitoring.md#health-checks-and-metrics
       - alert: QuorateMemberDown
         expr: sum by (job, namespace) (quorate_voter) < max by (job, namespace) (quorate_voters)
@@ -40,7 +41,8 @@ groups:
           summary: "{{ $labels.member }} is more than two minutes behind."
           guide: docs/guides/troubleshooting.md#when-a-member-responds-but-makes-no-progress
       - alert: QuorateFrequentElections
-        expr: max by (job, namespace) (delta(quorate_term[15m])) > 7
+        # A new member has the term 0 until it joins.
+        expr: max by (job, namespace) (delta((quorate_term > 0)[15m:1m])) > 7
         for: 5m
         labels: { severity: warning }
         annotations:

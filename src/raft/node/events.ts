@@ -9,7 +9,7 @@ import type { LogIndex, NodeId, Role, Term } from "../../core/types.ts";
 import type { LeaderHint, RaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
 import type { MemberStatus } from "../interfaces/members.ts";
-import { roleChannel, turnChannel } from "../util/diagnostics-channels.ts";
+import { roleChannel, stopChannel, turnChannel } from "../util/diagnostics-channels.ts";
 import type { AnyDriver } from "./driver.ts";
 
 /** Events of a `RaftNode`. */
@@ -84,6 +84,7 @@ export class Events {
   onStop(): void {
     this.#onRole("follower", this.#term);
     this.#onLeader(undefined);
+    stopChannel.publish({ member: this.#name });
   }
 
   /** Returns the last changes, oldest first. */

@@ -18,6 +18,7 @@ import { arrayFrom, naturalFrom, roughSizeOf } from "../codec/msgpack.ts";
 import type { Connection, ConnectionHandler } from "../interfaces/transport.ts";
 import { atLimit, type Bounds } from "../util/bounds.ts";
 import { isObject } from "../util/objects.ts";
+import { isRefused } from "./traffic-meter.ts";
 import { BackupReceiver, noUpload } from "./backup-receiver.ts";
 import { BackupSender } from "./backup-sender.ts";
 import { CommandQueue } from "./command-queue.ts";
@@ -83,7 +84,7 @@ export class ServedConnection<Query, Result, Answer>
     refusal: () => (this.#outbox.isFull ? NO_ROOM_FOR_ANSWER : undefined),
     isBusy: () => this.#server.pace.pause !== undefined,
     failed: (id, error) => {
-      if (!this.#waiting.has(id)) this.#server.reads.onFailure();
+      if (!this.#waiting.has(id)) this.#server.reads.onEnd(error);
       this.#fail(id, error);
     },
     waiting: (id, index, cancel) => {
@@ -201,9 +202,7 @@ export class ServedConnection<Query, Result, Answer>
   /** Returns the number of writes in the command. */
   #endCommand(id: number, isApplied: boolean): number {
     this.#commands.onEnd(id, isApplied);
-    const writes = this.#batchSizes.get(id);
-    if (writes !== undefined) this.#batchSizes.delete(id);
-    return writes ?? 1;
+    return this.#batchSizes.get(id) ?? 1;
   }
 
   #onWaiting(id: number, cancel: (error: RaftError) => void): void {
@@ -258,6 +257,9 @@ export class ServedConnection<Query, Result, Answer>
 
   #accept(request: ClientRequest, timeout: QueueTimeout): void {
     if (request.type === "cancel") return this.#cancel(request.id, request.query);
+    const writes =
+      request.type === "propose" ? (this.#options.writesIn?.(request.command) ?? 1) : 1;
+    if (writes !== 1) this.#batchSizes.set(request.id, writes);
     const refusal = this.#refusal() ?? this.#guard.check(request);
     if (refusal !== undefined) {
       this.#respond({ type: "failed", id: request.id, error: refusal });
@@ -324,8 +326,7 @@ export class ServedConnection<Query, Result, Answer>
 
   #submit(received: Uint8Array, id: number, timeout: QueueTimeout): void {
     const command = this.#guard.attributed(this.#options.complete?.(received) ?? received);
-    const writes = this.#options.writesIn?.(command) ?? 1;
-    if (writes !== 1) this.#batchSizes.set(id, writes);
+    const writes = this.#batchSizes.get(id) ?? 1;
     this.#server.writes.onRequest(writes);
     const rewriter = this.#options.rewriters?.find((each) => each.wants(command));
     if (rewriter !== undefined) {
@@ -443,8 +444,9 @@ export class ServedConnection<Query, Result, Answer>
 
   #respond(response: ClientResponse | ClusterInfo, bytes?: number): void {
     // Clients cancel waiting queries in normal operation.
-    if (response.type === "failed" && response.error !== CANCELLED)
-      this.#server.onError(response.error);
+    if (response.type === "failed" && response.error !== CANCELLED && !isRefused(response.error))
+      this.#server.onError(response.error, this.#batchSizes.get(response.id) ?? 1);
+    if (this.#batchSizes.size > 0 && "id" in response) this.#batchSizes.delete(response.id);
     this.#server.report();
     this.#outbox.add(response, bytes);
     const isDeaf =

@@ -1,6 +1,13 @@
 /** Measures the count and total latency of requests of one kind. It keeps no record per request, but sums unanswered requests over time. */
 
+import { isRaftError } from "../errors.ts";
 import type { Clock } from "../interfaces/clock.ts";
+import { isRefusal } from "../util/refusal.ts";
+
+/** Returns whether a query has thrown a `Refusal`, which counts as an answer. */
+export function isRefused(error: unknown): boolean {
+  return isRaftError(error, "RAFT_QUERY_FAILED") && isRefusal(error.cause);
+}
 
 export class TrafficMeter {
   readonly #clock: Clock;
@@ -32,6 +39,12 @@ export class TrafficMeter {
   onAnswer(count: number = 1): void {
     this.onFailure(count);
     this.#answered += count;
+  }
+
+  /** Counts a read that has ended with this error. */
+  onEnd(error: unknown): void {
+    if (isRefused(error)) this.onAnswer();
+    else this.onFailure();
   }
 
   onFailure(count: number = 1): void {

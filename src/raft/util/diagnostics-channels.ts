@@ -23,6 +23,8 @@ export interface CallCount extends Record<"calls" | "errors" | "conflicts" | "ms
 export interface MonitoringEvents {
   /** The role or the term of a member has changed. An election begins when a member becomes a candidate. */
   readonly "quorate:role": { readonly member: string; readonly role: Role; readonly term: Term };
+  /** A member has stopped, also if an error has stopped it. */
+  readonly "quorate:stop": { readonly member: string };
   /** Published after each turn, in which a member processes its queued inputs, such as messages and commands. */
   readonly "quorate:turn": {
     readonly member: string;
@@ -137,6 +139,7 @@ export interface EventChannel<Name extends keyof MonitoringEvents> {
 }
 
 export const roleChannel: EventChannel<"quorate:role"> = channel("quorate:role");
+export const stopChannel: EventChannel<"quorate:stop"> = channel("quorate:stop");
 export const turnChannel: EventChannel<"quorate:turn"> = channel("quorate:turn");
 export const requestsChannel: EventChannel<"quorate:requests"> = channel("quorate:requests");
 export const readsChannel: EventChannel<"quorate:reads"> = channel("quorate:reads");

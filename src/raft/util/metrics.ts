@@ -64,7 +64,7 @@ export class Metrics {
     "quorate_tolerated_failures",
     "Number of further voters that may fail without stopping the cluster. Only a leader has it.",
   );
-  readonly #voter = new Metric("gauge", "quorate_voter", "1 if the member is a voter.");
+  readonly #voter = new Metric("gauge", "quorate_voter", "1 if the member runs, and is a voter.");
   readonly #clients = new Metric("gauge", "quorate_clients", "Open connections of clients.");
   readonly #requests = new Metric(
     "counter",
@@ -189,6 +189,7 @@ export class Metrics {
       this.#leader.set({ member }, Number(role === "leader"));
       this.#tolerated.set({ member }, undefined);
     },
+    "quorate:stop": ({ member }) => this.#voter.set({ member }, 0),
     "quorate:turn": (event) => {
       const { member, durationMs, proposals, role, term, commitIndex, lastApplied } = event;
       const labels = this.#labelsOf(member);

@@ -2,7 +2,7 @@
 
 import { isRaftError } from "../../raft/errors.ts";
 import type { Clock } from "../../raft/interfaces/clock.ts";
-import { TrafficMeter } from "../../raft/server/traffic-meter.ts";
+import { isRefused, TrafficMeter } from "../../raft/server/traffic-meter.ts";
 import { readsChannel } from "../../raft/util/diagnostics-channels.ts";
 
 export class ReadMeter {
@@ -32,9 +32,9 @@ export class ReadMeter {
   };
 
   readonly #onFailure = (error: unknown): never => {
-    this.#traffic.onFailure();
+    this.#traffic.onEnd(error);
     // Callers abort reads in normal operation.
-    if (isRaftError(error) && error.code !== "RAFT_ABORTED")
+    if (isRaftError(error) && error.code !== "RAFT_ABORTED" && !isRefused(error))
       this.#errors[error.code] = (this.#errors[error.code] ?? 0) + 1;
     this.#report();
     throw error;

@@ -17,6 +17,7 @@ import { requestFrame } from "../../store/support/request-frame.ts";
 import type { CompletionHandler } from "../../../src/raft/interfaces/results.ts";
 import type { ConnectionHandler } from "../../../src/raft/interfaces/transport.ts";
 import { FakeConnection } from "../../store/support/fake-cluster.ts";
+import { Refusal } from "../../../src/raft/util/refusal.ts";
 import { ManualClock } from "../../support/manual-clock.ts";
 
 const MIB = 2 ** 20;
@@ -232,6 +233,24 @@ test("the metrics count a failed request, but no query that the client has cance
   expect(await world.responses()).toHaveLength(3);
   expect(metrics.text().match(/^quorate_request_errors_total.*/gm)).toEqual([
     'quorate_request_errors_total{member="n1",code="RAFT_INVALID_COMMAND"} 1',
+  ]);
+});
+
+test("the metrics count each write of a batch that fails, and a refusal of a query as an answer", async () => {
+  const metrics = new Metrics();
+  onTestFinished(() => metrics.stop());
+  const world = new World({ writesIn: () => 50 });
+  world.receive(propose(0), { type: "read", id: 1, query: "any" });
+
+  world.submitted[0]?.handler.failed(0, new RaftError("RAFT_OVERLOADED", "busy"));
+  const cause = new Refusal("NOT_FOUND");
+  world.readHandlers[0]?.failed(1, new RaftError("RAFT_QUERY_FAILED", "refused", { cause }));
+
+  expect(await world.responses()).toHaveLength(2);
+  expect(metrics.text().match(/^quorate_request(s|_errors)_total.*/gm)).toEqual([
+    'quorate_requests_total{member="n1",type="write"} 0',
+    'quorate_requests_total{member="n1",type="read"} 1',
+    'quorate_request_errors_total{member="n1",code="RAFT_OVERLOADED"} 50',
   ]);
 });
 

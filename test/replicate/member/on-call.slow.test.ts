@@ -78,9 +78,19 @@ test("the reads of a member count, and so do their errors", async () => {
 
   await Promise.all([read(2), at(2).read()]);
   await settle(at(2).read(() => JSON.parse("{") as unknown)).catch(ignore);
+  await settle(at(2).read(() => shop.commands.refuse())).catch(ignore);
 
-  expect(valuesOf("requests_total", 'member="n2",type="read"')).toEqual([2]);
+  expect(valuesOf("requests_total", 'member="n2",type="read"')).toEqual([3]);
   expect(valuesOf("request_errors_total", 'member="n2",code="RAFT_QUERY_FAILED"')).toEqual([1]);
+});
+
+test("a member that has stopped no longer counts as a voter", async () => {
+  const valuesOf = newMetrics();
+  const { at, settle } = await membersOf(shop, shop, shop);
+
+  await settle(at(3).node.stop());
+
+  expect(valuesOf("voter").toSorted((a, b) => a - b)).toEqual([0, 1, 1]);
 });
 
 test("the metrics follow the active version and the size of the state", async () => {

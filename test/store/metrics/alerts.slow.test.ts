@@ -34,7 +34,7 @@ const CASES: Readonly<
   Record<string, Readonly<Record<string, readonly [bad: string, good?: string]>>>
 > = {
   NoLeader: { 'leader{member="a"}': ["0"], 'leader{member="b"}': ["0", "1"] },
-  NoMetrics: { voters: ["_", "3"] },
+  NoMetrics: { 'voters{job="staging"}': ["3"], 'voters{job="production"}': ["3 _", "3"] },
   MemberDown: {
     'voters{member="a"}': ["2"],
     'voter{member="a"}': ["1"],
@@ -44,7 +44,7 @@ const CASES: Readonly<
   },
   NoReserve: { tolerated_failures: ["0", "1"], voters: ["3"] },
   MemberBehind: { commit_index: ["9+9"], applied_index: ["9", "5+9"] },
-  FrequentElections: { term: ["1+1", "7"] },
+  FrequentElections: { term: ["1+1", "7"], 'term{member="new"}': ["0", "0x9 20"] },
   SlowDisk: {
     'sync_duration_seconds_bucket{le="0.25"}': ["0+90", "0+100"],
     'sync_duration_seconds_bucket{le="1"}': ["0+100"],
@@ -176,6 +176,17 @@ test.runIf(hasPromtool)(
         ],
       })),
     );
+    const never = {
+      name: "NoMetrics fires if no member has ever reported",
+      interval: "1m",
+      promql_expr_test: [
+        {
+          expr: 'count(ALERTS{alertname="QuorateNoMetrics",alertstate="firing"})',
+          eval_time: "10m",
+          exp_samples: [{ labels: "{}", value: 1 }],
+        },
+      ],
+    };
     const valid = panels.map((query) => ({
       expr: `(${query}) and vector(0) > 1`,
       exp_samples: [],
@@ -184,7 +195,10 @@ test.runIf(hasPromtool)(
     const path = join(await temporaryFolder(), "tests.json");
     writeFileSync(
       path,
-      JSON.stringify({ ...rules, tests: [...tests, { interval: "1m", promql_expr_test: valid }] }),
+      JSON.stringify({
+        ...rules,
+        tests: [...tests, never, { interval: "1m", promql_expr_test: valid }],
+      }),
     );
     const { status, stdout, stderr } = spawnSync("promtool", ["test", "rules", path], {
       encoding: "utf8",
