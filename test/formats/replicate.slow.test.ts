@@ -209,6 +209,30 @@ describe("the commands of the preview, which have no names", () => {
     expect(await examine(member)).toStrictEqual(recorded(PREVIEW, "key-value-killed"));
   });
 
+  test("a last command that has always thrown needs only the catch that the error advises", async () => {
+    const data = await copyOf(PREVIEW, "folder-killed");
+    const { fence } = recorded(PREVIEW, "folder-killed");
+    const throwing: typeof apply = (state, command, info) => {
+      const result = apply(state, command, info);
+      if (info.index === fence) throw new Error("an old bug");
+      return result;
+    };
+    const failure = await failureOf({ ...upgradedPreview, commands: { apply: throwing }, data });
+    expect(String(failure)).toMatch(new RegExp(`an old bug.* when info.index is ${fence}\\.`));
+
+    const catching: typeof apply = (state, command, info) => {
+      try {
+        return throwing(state, command, info);
+      } catch (error) {
+        if (info.index !== fence) throw error;
+        return undefined;
+      }
+    };
+    const member = await start(PREVIEW, { data, commands: { apply: catching } });
+
+    expect(await examine(member)).toStrictEqual(recorded(PREVIEW, "folder-killed"));
+  });
+
   test("a start is refused if apply throws where it has succeeded, and changes no file", async () => {
     const data = await copyOf(PREVIEW, "folder-killed");
     const before = contentOf(data);

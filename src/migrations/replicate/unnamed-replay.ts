@@ -15,6 +15,7 @@ import { observed, readable } from "../../replicate/definition/commands.ts";
 import { copyOf, fromText, kindOf } from "../../raft/codec/values.ts";
 import { RaftError } from "../../raft/errors.ts";
 import type { AppliedCommand } from "../../raft/interfaces/state-machine.ts";
+import { privateText } from "../../raft/util/logging.ts";
 import { isObject } from "../../raft/util/objects.ts";
 import { isRefusal } from "../../raft/util/refusal.ts";
 import { oldResultLine } from "./command-replay.ts";
@@ -32,6 +33,8 @@ const MAX_BATCH_RESULTS = 2 ** 20;
 export class UnnamedReplay {
   readonly #machine: Machine;
   readonly #state: OldState;
+  /** The message of the first exception since the last confirmation. */
+  #thrown = "";
 
   constructor(machine: Machine, state: OldState) {
     this.#machine = machine;
@@ -64,9 +67,10 @@ export class UnnamedReplay {
   /** Call it at the end of the log. Throws `RAFT_FORMAT_VERSION` if a command has thrown that may have been acknowledged. */
   checkEnd(): void {
     if (!this.isUnconfirmed) return;
+    const [, first] = this.#unnamed.exceptions;
     throw new RaftError(
       "RAFT_FORMAT_VERSION",
-      `this code throws at command ${this.#unnamed.exceptions[1]}, which may have been acknowledged: pass your former function unchanged as commands: { apply }. If you have, start all members with the former build, close them, and upgrade again`,
+      `this code throws at command ${first} ${privateText("RAFT_APPLY_FAILED", this.#thrown)}, which may have been acknowledged: pass your former function unchanged as commands: { apply }. If the command has always thrown, let apply catch that when info.index is ${first}. If the other members already run, replace this one instead`,
     );
   }
 
@@ -154,7 +158,7 @@ export class UnnamedReplay {
     } catch (thrown) {
       const error = readable(thrown);
       if (isRefusal(error)) return oldResultLine(error);
-      this.#countException(entry);
+      this.#countException(entry, error);
       return errorLine("RAFT_APPLY_FAILED", "unknown", describeThrown(error));
     } finally {
       this.#state.thawRoot();
@@ -205,8 +209,8 @@ export class UnnamedReplay {
         (value === state.value || fieldsOf(initial).every((name) => Object.hasOwn(value, name)));
       if (!isWhole) throw new TypeError("upgrade must return the whole new state");
       this.#enter(next, value);
-    } catch {
-      this.#countException(entry);
+    } catch (error) {
+      this.#countException(entry, readable(error));
       if (before !== undefined) await this.#state.load(before);
     }
   }
@@ -251,8 +255,9 @@ export class UnnamedReplay {
     return { index: index + indexOffset, term, time, version };
   }
 
-  #countException(entry: AppliedCommand): void {
+  #countException(entry: AppliedCommand, error: unknown): void {
     const [count, first, hash] = this.#unnamed.exceptions;
+    if (count === 0) this.#thrown = describeThrown(error);
     const { index } = this.#infoOf(entry);
     const mixed = Math.imul(hash ^ index, 0x9e3779b1) >>> 0;
     this.#unnamed.exceptions = [count + 1, first || index, mixed];

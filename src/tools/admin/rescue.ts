@@ -201,7 +201,8 @@ function temporaryCopy(path: string, opened: { close(): Promise<void> }[]): stri
 
 async function storageOf(member: StoppedMember): Promise<Exclude<StoppedMember, string>> {
   if (typeof member !== "string") return member;
-  const log = hasStoredData(member) ? await readLog(member, { limit: 1 }) : undefined;
+  const hasLog = hasStoredData(member) && existsSync(join(member, "log"));
+  const log = hasLog ? await readLog(member, { limit: 1 }) : undefined;
   if (log === undefined || (log.id === "" && log.damage.length === 0))
     throw new RaftError("RAFT_CHANGE_UNSAFE", `${member} contains no data of a member`);
   const { clusterName, id: name, stateMachine } = log;

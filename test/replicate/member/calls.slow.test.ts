@@ -349,9 +349,10 @@ test("whileLeading sees the new date after a schema has read the old one from it
   expect(await read(1)).toEqual({ job: { due: new Date(1) }, runs: 1 });
 });
 
+const failing = () => Promise.reject(new Error("late"));
+
 // An unhandled rejection fails the test run.
 test("a rejected promise from a select or from whileLeading fails only that function", async () => {
-  const failing = () => Promise.reject(new Error("late"));
   const { at, clock, settle } = await membersOf<Total>({ ...counter, whileLeading: failing });
 
   await clock.advance(1000);

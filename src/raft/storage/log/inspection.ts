@@ -72,7 +72,7 @@ export class LogInspection {
         for (const entry of entriesOf(changes))
           if (entry.index >= first && entry.index <= last) found.set(entry.index, entry);
       },
-      onDamage: () => undefined,
+      onDamage: throwUnlessDamage,
     });
     await reader.read(this.#folder, await this.#folder.list());
     return [...found.values()].toSorted((a, b) => a.index - b.index);

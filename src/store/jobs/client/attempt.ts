@@ -53,19 +53,19 @@ export interface Job<Data = unknown> {
    * Marks the job as a dead letter, so that it is not retried. This takes effect when the handler returns or throws, and the handler's
    * writes are discarded. `reason` is truncated to 1,000 characters.
    */
-  deadLetter(reason: string): NoResult;
+  readonly deadLetter: (reason: string) => NoResult;
   /**
    * Runs the job again `delayMs` milliseconds (0 to 100 years) after the handler has returned or thrown, for example if a service has asked
    * for a pause. This attempt does not count towards `maxAttempts`, later jobs with the same key keep waiting, and the writes of the
    * handler have no effect. Throws `RAFT_INVALID_OPTION`.
    */
-  retryAfter(delayMs: number): NoResult;
+  readonly retryAfter: (delayMs: number) => NoResult;
   /**
    * Reports the job's progress, which `Queue.get` and the dashboard show. Call it as often as you like: only the latest value is sent,
    * four times per second. `value` must be plain data of at most 1,000 characters as JSON text. Otherwise the call throws
    * `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`.
    */
-  progress(value: unknown): void;
+  readonly progress: (value: unknown) => void;
 }
 
 /** Processes a job. If the function returns, the job is done and the return value is its result. If it throws, the job runs again. */

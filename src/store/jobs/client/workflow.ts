@@ -194,9 +194,7 @@ export function workflow<Data = unknown, Result = unknown, Signals = AnySignals,
         (name: string, step: (context: StepContext) => unknown, options?: StepOptions) => {
           throwIfInvalid(anyFunction("the second argument of step", step));
           if (options !== undefined) checkOptions(options, stepRules);
-          // An undo reads the options much later.
-          const kept = { ...options, backoff: options?.backoff && { ...options.backoff } };
-          return run.ask(name, { kind: "step", run: step, options: kept });
+          return run.ask(name, { kind: "step", run: step, options: copyOf(options ?? {}) });
         },
       ),
       sleep: surviving((name: string, time: number | ReceiveOptions) => {
@@ -266,4 +264,16 @@ function limitOf({ timeoutMs, at: moment }: ReceiveOptions): Limit {
 function delayOf(name: string, durationMs: unknown): Limit {
   const isPast = typeof durationMs === "number" && durationMs < 0;
   return { delayMs: isPast ? 0 : delayFrom(name, durationMs as number) };
+}
+
+/** An undo reads the options of its step much later. They are copied by name, because a class can provide them. */
+function copyOf({
+  undo,
+  revertWrites,
+  maxAttempts,
+  attemptTimeoutMs,
+  backoff,
+}: StepOptions): StepOptions {
+  const delays = backoff && { baseMs: backoff.baseMs, maxMs: backoff.maxMs };
+  return { undo, revertWrites, maxAttempts, attemptTimeoutMs, backoff: delays };
 }

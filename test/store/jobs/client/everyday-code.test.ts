@@ -18,7 +18,7 @@ test("the methods of a job work after destructuring", async () => {
   expect(await db.queue("later").get("b")).toMatchObject({ state: "delayed" });
 });
 
-test("each step keeps the options that it was called with", async () => {
+test("each step keeps the options that it was called with, also inherited ones", async () => {
   await using db = await testCluster();
   const undone: string[] = [];
   const order = workflow(async (_, flow) => {
@@ -27,6 +27,7 @@ test("each step keeps the options that it was called with", async () => {
       options.undo = () => void undone.push(name);
       await flow.step(name, () => 1, options);
     }
+    await flow.step("c", () => 1, Object.create({ undo: () => void undone.push("c") }) as object);
     flow.fail("sold out");
   });
   void db.queue("q").work(order);
@@ -34,7 +35,7 @@ test("each step keeps the options that it was called with", async () => {
   await db.queue("q").enqueue(1);
   await db.advance(5000);
 
-  expect(undone).toEqual(["b", "a"]);
+  expect(undone).toEqual(["c", "b", "a"]);
 });
 
 test("close frees a lock whose listener closes the client, too", async () => {

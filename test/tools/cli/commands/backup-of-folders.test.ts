@@ -117,6 +117,13 @@ test("a backup is refused if the folder has no data, and creates nothing there",
   expect(readdirSync(folder)).toEqual([]);
 });
 
+test("a folder that has lost its log has no data for a backup", async () => {
+  const { path, save } = await survivor();
+  rmSync(join(path, "log"), { recursive: true });
+
+  expect((await save()).stderr).toContain("contains no data");
+});
+
 test("the folder of another state machine is saved without its code", async () => {
   const { file, save } = await survivor("counter");
 

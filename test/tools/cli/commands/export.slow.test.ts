@@ -448,11 +448,12 @@ test("an import keeps a key that exists among many new ones, and writes all othe
   expect(await linesOf(store)).toHaveLength(1700);
 });
 
+const twin = (value: string) => ({ type: "key", key: "twin", value });
+
 test.each([0, 600])(
   "of a key that a file has twice, %i lines apart, the first counts",
   async (gap) => {
     const store = await startStore();
-    const twin = (value: string) => ({ type: "key", key: "twin", value });
     const expired = { ...twin("expired"), expiresAt: "2020-01-01T00:00:00Z" };
     const path = fileWith(store, [expired, twin("first"), ...keys(gap), twin("second")]);
 
