@@ -5,7 +5,7 @@ kind: ConfigMap
 metadata:
   name: shop
 data:
-  # The names of revoked tokens and certificates, one per line: see docs/guides/security.md#revoke-a-name.
+  # The names of revoked tokens and certificates, one per line and without spaces: see docs/guides/security.md#revoke-a-name.
   revoked: ""
 ---
 # The name by which the pods find each other. It also lists the pods that are not ready.

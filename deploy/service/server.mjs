@@ -3,14 +3,23 @@ import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { embed } from "quorate";
 
-const revoked = () =>
-  readFileSync("/config/revoked", "utf8")
-    .split("\n")
-    .map((line) => line.trim())
-    .filter(Boolean);
+function revoked() {
+  const names = readFileSync("/config/revoked", "utf8").split(/\s+/).filter(Boolean);
+  // A name with a typo would match no token, and its owner would keep access.
+  if (names.every((name) => /^[\w.@-]+$/.test(name))) return names;
+  throw new Error("/config/revoked must have only names with letters, digits and _.@-");
+}
+
+async function reload() {
+  const path = process.env.QUORATE_SECRET_FILE;
+  await db.setCredentials({
+    revoked: revoked(),
+    secret: path ? readFileSync(path, "utf8") : undefined,
+  });
+}
 
 const db = await embed({ listen: "0.0.0.0:7000", revoked: revoked() });
-process.on("SIGHUP", () => db.setCredentials({ revoked: revoked() }).catch(console.error));
+process.on("SIGHUP", () => reload().catch(console.error));
 
 // The probes and the metrics have a port of their own, which your users cannot reach.
 const health = db.handler.listen(7001);

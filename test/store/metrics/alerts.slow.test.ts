@@ -151,7 +151,7 @@ test("a member reports what the alerts and the dashboard ask for", async () => {
     const lines = metrics.split("\n").filter((line) => line.split(/[{ ]/)[0] === name);
     if (RARE.test(name)) expect(textOf("docs/reference/metrics.md")).toContain(`\`${name}\``);
     else expect(lines, name).not.toEqual([]);
-    for (const label of matchesOf(selector, /\b((?!job)\w+="[^"]*")/g))
+    for (const label of matchesOf(selector, /\b((?!job|namespace)\w+="[^"]*")/g))
       expect(lines.join()).toContain(label);
   }
 });

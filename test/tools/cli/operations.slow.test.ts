@@ -154,8 +154,12 @@ describe("the documented commands for Kubernetes", () => {
       ...shared.filter((line) => !/^(kubectl|sed) /.test(line)),
     ];
     await shell("sh", ["-e", "-c", script.join("\n")], { cwd: join(folder, "credentials") });
-    const edit = /^(sed .*) \| kubectl apply/.exec(shared.at(-1) ?? "")?.[1] ?? "";
-    const { stdout: manifest } = await shell("sh", ["-c", edit], { cwd: ROOT });
+    const edits = shared.flatMap((line) => /^(sed .*) \| kubectl apply/.exec(line)?.[1] ?? []);
+    const [manifest = "", nightly] = await Promise.all(
+      edits.map(async (edit) => (await shell("sh", ["-c", edit], { cwd: ROOT })).stdout),
+    );
+    expect(nightly).toMatch(/^ *- \{ name: QUORATE_TLS_CERT/m);
+    expect(nightly).not.toContain("QUORATE_SECRET_FILE");
 
     const pods = new Pods(folder, await freeBasePort(10), manifest);
     await pods.kubectl("kubectl apply --filename deploy/kubernetes.yaml");
