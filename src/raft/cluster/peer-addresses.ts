@@ -133,9 +133,10 @@ export class Members {
     this.#introductions.add(peer);
     this.#announced.delete(nodeId);
     this.#announced.set(nodeId, { peer, logged: loggedAddress(nodeId, configuration) });
-    const [oldest] = this.#announced.keys();
-    if (this.#announced.size > MAX_ANNOUNCED && oldest !== undefined)
-      this.#announced.delete(oldest);
+    if (this.#announced.size > MAX_ANNOUNCED) {
+      const oldest = this.#announced.keys().find((id) => !has(membersOf(configuration), id));
+      if (oldest !== undefined) this.#announced.delete(oldest);
+    }
     if (known?.peer.address === address && known.peer.formatVersion === formatVersion) return false;
     this.#isAnnounced = true;
     return true;

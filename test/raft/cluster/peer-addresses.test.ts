@@ -107,3 +107,15 @@ test("rule 93: an old connection that is still open does not bring the old addre
   expect(members.announce(before, configuration)).toBe(false);
   expect(members.hint("n1/1", configuration)).toEqual({ id: "n1", address: "n1:2" });
 });
+
+test("a member stays known, however many other instances have come and gone", () => {
+  const members = new Members(SELF, new Map(), ELECTION_TIMEOUT_MS);
+  const { configuration } = configurationAt(1, "n1", "n9");
+  const announce = (name: string) =>
+    members.announce({ ...PEER, name, nodeId: `${name}/1`, address: `${name}:1` }, configuration);
+
+  announce("n1");
+  for (let instance = 0; instance < 300; instance += 1) announce(`i${instance}`);
+
+  expect(["n1/1", "i0/1"].map((id) => members.isKnown(id))).toEqual([true, false]);
+});
