@@ -97,6 +97,14 @@ export function spreadable<Given extends object>(given: Given): Given {
     : given;
 }
 
+/** Returns a plain copy of options that are read later, with the inherited ones that `rules` name. Returns any other value as it is. */
+export function copyOfOptions<Given>(given: Given, rules: Rules): Given {
+  if (!isOptions(given)) return given;
+  const names = [...Object.keys(given), ...Object.keys(rules).filter((name) => name in given)];
+  const valueOf = (name: string) => (Array.isArray(given[name]) ? [...given[name]] : given[name]);
+  return Object.fromEntries(names.map((name) => [name, valueOf(name)])) as Given;
+}
+
 /** Throws `RAFT_INVALID_OPTION` if there are problems. */
 export function throwIfInvalid(problems: readonly string[]): void {
   if (problems.length > 0) throw rejection("RAFT_INVALID_OPTION", problems.join("; "));

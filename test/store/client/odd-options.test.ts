@@ -1,6 +1,7 @@
 /** A program without types can pass anything in the place of options. */
 
 import { expect, test } from "vitest";
+import { z } from "zod";
 import { defineModule, table } from "../../../src/index.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 
@@ -109,4 +110,39 @@ test("an AbortController works as options with its signal", async () => {
 
   for (const call of calls)
     await expect.soft(call(), String(call)).rejects.toMatchObject({ code: "RAFT_ABORTED" });
+});
+
+test("a scan reads its range once, when it is called, and also from a getter", async () => {
+  await using db = await testCluster();
+  for (const key of ["a/1", "b/1"]) await db.put(key, 1);
+  const range = { prefix: "a/" };
+
+  const scans = [db.scan(range), db.scan(Object.create({ prefix: "a/" }) as object)];
+  range.prefix = "b/";
+
+  for (const scan of scans) expect(await Array.fromAsync(scan, ({ key }) => key)).toEqual(["a/1"]);
+});
+
+test("a transaction says that it needs a table, and not its name", async () => {
+  await using db = await testCluster();
+
+  await expect(db.transaction((tx) => tx.table("stock" as never).get("a"))).rejects.toMatchObject({
+    code: "RAFT_INVALID_COMMAND",
+  });
+});
+
+test("a row with a Buffer is refused if its schema could not read it again", async () => {
+  const files = defineModule("files", {
+    tables: {
+      strict: table(z.object({ body: z.instanceof(Buffer) }) as never),
+      plain: table(z.object({ body: z.instanceof(Uint8Array) })),
+    },
+  });
+  await using db = await testCluster({ modules: [files] });
+  const row = { body: Buffer.of(1) };
+
+  await expect(db.table(files, "strict").put("a", row as never)).rejects.toThrow(
+    "could not be read again",
+  );
+  await db.table(files, "plain").put("a", row);
 });

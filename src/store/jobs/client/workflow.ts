@@ -4,6 +4,7 @@ import { rejection } from "../../../raft/errors.ts";
 import {
   anyFunction,
   checkOptions,
+  copyOfOptions,
   anything,
   must,
   throwIfInvalid,
@@ -194,7 +195,9 @@ export function workflow<Data = unknown, Result = unknown, Signals = AnySignals,
         (name: string, step: (context: StepContext) => unknown, options?: StepOptions) => {
           throwIfInvalid(anyFunction("the second argument of step", step));
           if (options !== undefined) checkOptions(options, stepRules);
-          return run.ask(name, { kind: "step", run: step, options: copyOf(options ?? {}) });
+          // An undo reads the options much later.
+          const kept = copyOfOptions(options ?? {}, stepRules);
+          return run.ask(name, { kind: "step", run: step, options: kept });
         },
       ),
       sleep: surviving((name: string, time: number | ReceiveOptions) => {
@@ -264,16 +267,4 @@ function limitOf({ timeoutMs, at: moment }: ReceiveOptions): Limit {
 function delayOf(name: string, durationMs: unknown): Limit {
   const isPast = typeof durationMs === "number" && durationMs < 0;
   return { delayMs: isPast ? 0 : delayFrom(name, durationMs as number) };
-}
-
-/** An undo reads the options of its step much later. They are copied by name, because a class can provide them. */
-function copyOf({
-  undo,
-  revertWrites,
-  maxAttempts,
-  attemptTimeoutMs,
-  backoff,
-}: StepOptions): StepOptions {
-  const delays = backoff && { baseMs: backoff.baseMs, maxMs: backoff.maxMs };
-  return { undo, revertWrites, maxAttempts, attemptTimeoutMs, backoff: delays };
 }

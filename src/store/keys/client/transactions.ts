@@ -5,6 +5,7 @@
 
 import { anything, callRules, checkOptions } from "../../../raft/util/check-options.ts";
 import { pack, unpack } from "../../../raft/codec/rules.ts";
+import { isObject } from "../../../raft/util/objects.ts";
 import { format } from "../../../raft/util/format.ts";
 import type { Calls } from "../../../raft/client/calls.ts";
 import { retryDelay, type CallOptions } from "../../../raft/client/options.ts";
@@ -147,6 +148,11 @@ export class CollectedWrites implements TransactionWrites {
   }
 
   table<Value, Input>(table: Table<Value, Input>): TableWrites<Input> {
+    if (!isObject(table) || !("rowType" in table))
+      throw rejection(
+        "RAFT_INVALID_COMMAND",
+        `tx.table takes a result of db.table, not ${format(table)}`,
+      );
     const { rowType } = table;
     return {
       put: (given, value, expiry = {}) => {

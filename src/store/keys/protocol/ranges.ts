@@ -1,7 +1,12 @@
 /** The options and pages of key ranges. Clients, tables and the queries of modules all use these types. */
 
 import { rejection } from "../../../raft/errors.ts";
-import { optional, validateOptions, type Rules } from "../../../raft/util/check-options.ts";
+import {
+  copyOfOptions,
+  optional,
+  validateOptions,
+  type Rules,
+} from "../../../raft/util/check-options.ts";
 import { itemsOf } from "../../../raft/util/promises.ts";
 import { keyQueries, MAX_RANGE_LIMIT, type RangeQuery } from "./keys.ts";
 import { endOfPrefix, MAX_KEY_LENGTH, textUpTo } from "../../protocol/values.ts";
@@ -79,11 +84,12 @@ export function pageOf<Entry extends { readonly key: string }>(
  * many entries, so each page may be twice as long as the previous one.
  */
 export function allPages<Entry, Range extends Pick<ScanOptions, "after">>(
-  range: Range,
+  given: Range,
   firstLimit: number,
   read: (range: Range & { readonly limit: number }) => Promise<RangePage<Entry>>,
   rules: Rules = scanRules,
 ): AsyncIterableIterator<Entry, undefined> {
+  const range = copyOfOptions(given, rules);
   async function* pages(): AsyncGenerator<readonly Entry[]> {
     checkRange(range, rules);
     let [after, limit] = [range.after, firstLimit];

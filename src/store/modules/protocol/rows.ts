@@ -22,7 +22,7 @@ import {
   withHidden,
 } from "./hidden-fields.ts";
 import { parserFor, type Parse } from "../../../raft/util/schemas.ts";
-import { fromStored, orInvalid, sameValue, toStored } from "../../protocol/values.ts";
+import { fromStored, isStoredText, orInvalid, sameValue, toStored } from "../../protocol/values.ts";
 import type { PlainValue, StoredValue } from "../../protocol/values.ts";
 import type { LogIndex } from "../../../core/types.ts";
 import { isPromise } from "../../../raft/util/promises.ts";
@@ -143,7 +143,8 @@ export function rowToStore(type: RowType, key: string, data: unknown): StoredVal
   const input = attempt(() => snapshotOf(data)) ?? data;
   const output = outputOf(parse, key, data);
   const visible = orInvalid(() => toStored(output), `${key}: `);
-  if (isSame(input, output)) return visible;
+  // A `Buffer` comes back as a `Uint8Array`, which the schema may refuse.
+  if (isSame(input, output) && !hasBytes(visible)) return visible;
   const copy = attempt(() => toStored(withHidden(prefix, input, output, true)));
   if (copy !== undefined && isReadAs(type, copy, visible)) return copy;
   // The hidden fields of another table must not fail a write.
@@ -157,6 +158,10 @@ export function rowToStore(type: RowType, key: string, data: unknown): StoredVal
   const text = `the row ${format(key)} could not be read again, because it ${problem}`;
   const advice = "transform the value before you write it, and not in the schema of the table";
   throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
+}
+
+function hasBytes(value: StoredValue): boolean {
+  return isStoredText(value) ? value.json.includes('"$bytes":"') : value instanceof Uint8Array;
 }
 
 /** Returns whether a row fits, and shows none of its hidden fields. */
