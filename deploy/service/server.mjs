@@ -4,7 +4,8 @@ import { createServer } from "node:http";
 import { embed } from "quorate";
 
 function revoked() {
-  const names = readFileSync("/config/revoked", "utf8").split(/\s+/).filter(Boolean);
+  const text = readFileSync("/config/revoked", "utf8").replaceAll(/#.*/g, "");
+  const names = text.split(/[\s,]+/).filter(Boolean);
   // A name with a typo would match no token, and its owner would keep access.
   if (names.every((name) => /^[\w.@-]+$/.test(name))) return names;
   throw new Error("/config/revoked must have only names with letters, digits and _.@-");

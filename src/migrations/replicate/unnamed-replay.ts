@@ -70,7 +70,7 @@ export class UnnamedReplay {
     const [, first] = this.#unnamed.exceptions;
     throw new RaftError(
       "RAFT_FORMAT_VERSION",
-      `this code throws at command ${first} ${privateText("RAFT_APPLY_FAILED", this.#thrown)}, which may have been acknowledged: pass your former function unchanged as commands: { apply }. If the command has always thrown, let apply catch that when info.index is ${first}. If the other members already run, replace this one instead`,
+      `this code throws at command ${first} ${privateText("RAFT_APPLY_FAILED", this.#thrown)}, which may have been acknowledged: pass your former function unchanged as commands: { apply }. If the command has always thrown, catch that in your function when info.index is ${first}. If the other members already run, replace this one instead`,
     );
   }
 

@@ -4,6 +4,7 @@
  */
 
 import { inspect } from "node:util";
+import { isDate } from "node:util/types";
 import { rejection } from "../errors.ts";
 import { addressFrom, expectedAddress, isReachable, isWildcard } from "./address.ts";
 import { format } from "./format.ts";
@@ -90,19 +91,32 @@ export function withOptions<Given, More>(given: Given | undefined, more: More): 
   return (isValid ? { ...(given && spreadable(given)), ...more } : given) as Given & More;
 }
 
-/** Returns options that keep their `signal` in a spread or a rest pattern. An `AbortController` and a `Request` only have a getter for it. */
-export function spreadable<Given extends object>(given: Given): Given {
-  return "signal" in given && !Object.hasOwn(given, "signal")
-    ? { ...given, signal: given.signal }
-    : given;
+/**
+ * Returns options that keep the fields of `rules` in a spread or a rest pattern, also if they are inherited. An `AbortController` and a
+ * `Request` only have a getter for their `signal`.
+ */
+export function spreadable<Given extends object>(given: Given, rules: object = callRules): Given {
+  if (Object.getPrototypeOf(given) === Object.prototype) return given;
+  const known = Object.keys(rules).filter((name) => name in given);
+  return { ...given, ...Object.fromEntries(known.map((name) => [name, Reflect.get(given, name)])) };
 }
 
-/** Returns a plain copy of options that are read later, with the inherited ones that `rules` name. Returns any other value as it is. */
+/** Returns a copy of options that are read later, which their caller can no longer change. Returns any other value as it is. */
 export function copyOfOptions<Given>(given: Given, rules: Rules): Given {
   if (!isOptions(given)) return given;
-  const names = [...Object.keys(given), ...Object.keys(rules).filter((name) => name in given)];
-  const valueOf = (name: string) => (Array.isArray(given[name]) ? [...given[name]] : given[name]);
-  return Object.fromEntries(names.map((name) => [name, valueOf(name)])) as Given;
+  const fields = Object.entries(spreadable(given, rules));
+  return Object.fromEntries(fields.map(([name, value]) => [name, copyOfOption(value)])) as Given;
+}
+
+/** No option is nested deeper than a list of dates. */
+function copyOfOption(value: unknown): unknown {
+  if (Array.isArray(value)) return value.map(copyOfDate);
+  const isPlain = isObject(value) && Object.getPrototypeOf(value) === Object.prototype;
+  return isPlain ? { ...value } : copyOfDate(value);
+}
+
+function copyOfDate(value: unknown): unknown {
+  return isDate(value) ? structuredClone(value) : value;
 }
 
 /** Throws `RAFT_INVALID_OPTION` if there are problems. */

@@ -2,7 +2,8 @@
 
 import { expect, test } from "vitest";
 import { z } from "zod";
-import { defineModule, table } from "../../../src/index.ts";
+import { defineModule, table, workflow } from "../../../src/index.ts";
+import { copyOfOptions } from "../../../src/raft/util/check-options.ts";
 import { testCluster } from "../../../src/store/testing/index.ts";
 
 const ODD = {
@@ -123,6 +124,21 @@ test("a scan reads its range once, when it is called, and also from a getter", a
   for (const scan of scans) expect(await Array.fromAsync(scan, ({ key }) => key)).toEqual(["a/1"]);
 });
 
+test("a copy of options shares no date, list or group with them", () => {
+  const given = { start: new Date(1), equal: [new Date(2)], backoff: { baseMs: 3 }, undo: String };
+
+  const copy = copyOfOptions(given, {});
+  for (const date of [given.start, ...given.equal]) date.setTime(0);
+  given.backoff.baseMs = 0;
+
+  expect(copy).toEqual({
+    start: new Date(1),
+    equal: [new Date(2)],
+    backoff: { baseMs: 3 },
+    undo: String,
+  });
+});
+
 test("a transaction says that it needs a table, and not its name", async () => {
   await using db = await testCluster();
 
@@ -142,7 +158,36 @@ test("a row with a Buffer is refused if its schema could not read it again", asy
   const row = { body: Buffer.of(1) };
 
   await expect(db.table(files, "strict").put("a", row as never)).rejects.toThrow(
-    "could not be read again",
+    /could not be read again.*accept a Uint8Array/s,
   );
   await db.table(files, "plain").put("a", row);
+});
+
+const inherited = <Options extends object>(options: Options) => Object.create(options) as Options;
+
+test("jobs, schedules and transactions keep options that are inherited", async () => {
+  await using db = await testCluster();
+  const queue = db.queue("q");
+  const later = (id: string) => inherited({ id, delayMs: 60_000 });
+  const put = Object.assign(inherited({ ttlMs: 5000 }), {
+    type: "put",
+    key: "k",
+    value: 1,
+  } as const);
+  void db.queue("parent").work(workflow((_, flow) => flow.child("c", queue, 1, later("child"))));
+  void db.cron("tick", "0 3 * * *", () => undefined, inherited({ timeZone: "Asia/Tokyo" }));
+
+  await queue.configure(inherited({ maxRunning: 3 }));
+  await queue.enqueue(1, later("one"));
+  await queue.enqueueMany([Object.assign(later("many"), { data: 1 })]);
+  await db.transaction((tx) => tx.enqueue(queue, 1, later("tx")));
+  await db.transaction({ then: [put] });
+  await db.queue("parent").enqueue(1);
+  await db.advance(100);
+
+  for (const id of ["one", "many", "tx", "child"])
+    expect.soft(await queue.get(id), id).toMatchObject({ state: "delayed" });
+  expect.soft((await db.listQueues()).at(-1)).toHaveProperty("maxRunning", 3);
+  expect.soft(await db.get("k")).toMatchObject({ expiresInMs: 4900 });
+  expect.soft(await db.listSchedules()).toMatchObject([{ timeZone: "Asia/Tokyo" }]);
 });

@@ -94,7 +94,7 @@ export class CronJobs {
     this.#running.set(name, scope);
     const queue = new Queue(this.#leases, this.#ids, `cron/${name}`);
     const job = new RunningCron(this.#leases, scope, queue, {
-      ...spreadable(options),
+      ...spreadable(options, cronRules),
       name,
       cron,
       handler,

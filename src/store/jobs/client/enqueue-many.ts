@@ -6,6 +6,7 @@ import {
   checkOptions,
   must,
   throwIfInvalid,
+  spreadable,
 } from "../../../raft/util/check-options.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
 import type { LogIndex } from "../../../core/types.ts";
@@ -88,7 +89,10 @@ function partsOf(
   for (const [at, job] of jobs.entries()) {
     try {
       checkOptions(job, newJobRules);
-      const operation = jobOperation({ ...job, type: "enqueue", queue }, ids);
+      const operation = jobOperation(
+        { ...spreadable(job, newJobRules), type: "enqueue", queue },
+        ids,
+      );
       const { length } = encodeCommand(operation);
       const last = parts.at(-1);
       const fits =

@@ -45,8 +45,9 @@ export class CollectedJobWrites extends CollectedWrites implements JobWrites {
   }
 
   override table<Value, Input>(table: Table<Value, Input>): TableWrites<Input> {
+    const writes = super.table(table);
     this.#tables.push(table.rowType);
-    return super.table(table);
+    return writes;
   }
 
   use<Definition extends Module>(module: Definition): LaterCommands<Definition["commands"]> {

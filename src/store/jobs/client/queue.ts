@@ -237,7 +237,12 @@ export class Queue<Data = unknown, Result = unknown, Output = Data, Signals = An
    */
   async configure(settings: QueueOptions, options?: CallOptions): Promise<void> {
     checkOptions(settings, queueRules);
-    const { backoff, keep, attemptTimeoutMs: timeoutMs, ...others } = settings;
+    const {
+      backoff,
+      keep,
+      attemptTimeoutMs: timeoutMs,
+      ...others
+    } = spreadable(settings, queueRules);
     const changes = { ...others, ...(backoff === null ? { baseMs: null, maxMs: null } : backoff) };
     await this.#calls.call(
       { type: "configure-queue", queue: this.name, timeoutMs, ...changes, ...keepOf(keep) },
@@ -254,7 +259,12 @@ export class Queue<Data = unknown, Result = unknown, Output = Data, Signals = An
    */
   async enqueue(data: Data, options?: EnqueueOptions): Promise<EnqueueResult> {
     if (options !== undefined) checkOptions(options, enqueueRules);
-    const operation = { type: "enqueue", queue: this.#queue, data, ...options } as const;
+    const operation = {
+      type: "enqueue",
+      queue: this.#queue,
+      data,
+      ...(options && spreadable(options, jobRules)),
+    } as const;
     const limits = options && { signal: options.signal, timeoutMs: options.timeoutMs };
     const command = jobOperation(operation, this.#ids);
     const { index, result } = await this.#calls.call(command, limits);

@@ -216,7 +216,7 @@ export function workflow<Data = unknown, Result = unknown, Signals = AnySignals,
       }),
       child: surviving((name: string, queue: Named, data: unknown, given: ChildOptions = {}) => {
         checkOptions(given, childRules);
-        const { undo, revertWrites: revert, ...options } = given;
+        const { undo, revertWrites: revert, ...options } = copyOfOptions(given, childRules);
         const jobOf = (unique: string) => childOf(job, unique, queue, data, options);
         return run.ask(name, { kind: "child", jobOf, options: { undo, revertWrites: revert } });
       }),

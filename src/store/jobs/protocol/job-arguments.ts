@@ -8,6 +8,7 @@ import {
   group as groupOf,
   throwIfInvalid,
   type Rules,
+  spreadable,
 } from "../../../raft/util/check-options.ts";
 import { format } from "../../../raft/util/format.ts";
 import { isObject } from "../../../raft/util/objects.ts";
@@ -135,6 +136,7 @@ export const jobRules: Rules<keyof JobOptions> = {
   backoff: groupOf({ baseMs: limitRules.baseMs, maxMs: limitRules.maxMs }),
   attemptTimeoutMs: limitRules.timeoutMs,
 };
+const sendRules: Rules<keyof SendOptions> = { id: anything, ifExists: anything };
 export const messageRules: Rules<keyof MessageOptions> = { id: anything };
 
 /**
@@ -148,7 +150,7 @@ export function enqueueOperation(
   ids: Pick<JobIds, "next">,
 ): EnqueueOperation {
   checkOptions(options, jobRules);
-  return jobOperation({ ...options, type: "enqueue", queue, data }, ids);
+  return jobOperation({ ...spreadable(options, jobRules), type: "enqueue", queue, data }, ids);
 }
 
 /** Converts an operation, and chooses the id of a job that has none. Throws `RAFT_INVALID_COMMAND` or `RAFT_TOO_LARGE`. */
@@ -182,14 +184,14 @@ export function sendOperation(
   options: SendOptions = {},
 ): SendOperation {
   throwIfInvalid(stepNameRule("the name of a signal", name));
-  checkOptions(options, { id: anything, ifExists: anything });
+  checkOptions(options, sendRules);
   return {
     type: "send",
     queue: nameOf(queue),
     job,
     name,
     data: jsonFrom("data", data),
-    ...options,
+    ...spreadable(options, sendRules),
   };
 }
 

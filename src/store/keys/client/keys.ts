@@ -7,6 +7,7 @@ import {
   trueOrFalse,
   validateOptions,
   type Rules,
+  spreadable,
 } from "../../../raft/util/check-options.ts";
 import { isObject } from "../../../raft/util/objects.ts";
 import type { CallOptions } from "../../../raft/client/options.ts";
@@ -193,7 +194,11 @@ export function transactionCommand(transaction: Transaction, ids: JobIds): Trans
   const [problem] = [...then, ...otherwise].flatMap(problemsOfOptions);
   if (problem !== undefined) throw rejection("RAFT_INVALID_COMMAND", problem);
   const converted = (operations: Transaction["then"]): TransactionCommand["then"] =>
-    operations.map((each) => (isForJobs(each) ? jobOperation(each, ids) : storedOperation(each)));
+    operations
+      .map((each) =>
+        isObject(each) ? spreadable(each, operationRules.get(each.type) ?? {}) : each,
+      )
+      .map((each) => (isForJobs(each) ? jobOperation(each, ids) : storedOperation(each)));
   const conditions = when.map((each) =>
     isObject(each)
       ? { key: each.key, expected: storedExpectation(each.expected) }

@@ -3,7 +3,7 @@
  * has read are still current. If a value has changed, nothing is written and the function runs again.
  */
 
-import { anything, callRules, checkOptions } from "../../../raft/util/check-options.ts";
+import { anything, callRules, checkOptions, spreadable } from "../../../raft/util/check-options.ts";
 import { pack, unpack } from "../../../raft/codec/rules.ts";
 import { isObject } from "../../../raft/util/objects.ts";
 import { format } from "../../../raft/util/format.ts";
@@ -137,7 +137,12 @@ export class CollectedWrites implements TransactionWrites {
 
   publish(topic: Named, data: unknown, options: MessageOptions = {}): string {
     checkOptions(options, messageRules);
-    const message = { ...options, type: "publish", topic: nameOf(topic), data } as const;
+    const message = {
+      ...spreadable(options, messageRules),
+      type: "publish",
+      topic: nameOf(topic),
+      data,
+    } as const;
     const operation = jobOperation(message, this.#ids);
     this.#add(operation);
     return operation.id;

@@ -3,7 +3,7 @@
 import type { LogIndex } from "../../../core/types.ts";
 import { rejection } from "../../../raft/errors.ts";
 import { roughSizeOf } from "../../../raft/codec/msgpack.ts";
-import { anything, checkOptions } from "../../../raft/util/check-options.ts";
+import { anything, checkOptions, spreadable } from "../../../raft/util/check-options.ts";
 import { isPromise } from "../../../raft/util/promises.ts";
 import type { StoreCommand } from "../../protocol/commands.ts";
 import { equalTo, type IndexTarget } from "../protocol/indexes.ts";
@@ -177,7 +177,9 @@ export class Run {
       publish: (topic, data, options = {}) => {
         this.#checkIsRunning();
         checkOptions(options, messageRules);
-        return this.#addJob(jobOperation({ ...options, type: "publish", topic, data }, ids));
+        return this.#addJob(
+          jobOperation({ ...spreadable(options, messageRules), type: "publish", topic, data }, ids),
+        );
       },
       send: (...given) => {
         this.#checkIsRunning();

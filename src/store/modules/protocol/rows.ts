@@ -156,7 +156,9 @@ export function rowToStore(type: RowType, key: string, data: unknown): StoredVal
     throw rejection("RAFT_INVALID_COMMAND", `${text}: rename or drop that field in a migration`);
   }
   const text = `the row ${format(key)} could not be read again, because it ${problem}`;
-  const advice = "transform the value before you write it, and not in the schema of the table";
+  const advice = isSame(input, output)
+    ? "let the schema accept a Uint8Array, because a Buffer is read as one"
+    : "transform the value before you write it, and not in the schema of the table";
   throw rejection("RAFT_INVALID_COMMAND", `${text}: ${advice}`);
 }
 
