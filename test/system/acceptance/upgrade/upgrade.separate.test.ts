@@ -43,7 +43,7 @@ beforeAll(
 );
 afterAll(() => {
   for (const folder of [toNext.new, fromRelease.old]) rmSync(folder, { recursive: true });
-});
+}, TIMEOUT_MS);
 
 /** The members that restart, each with its build and the signal that ends it. The last one completes the upgrade. */
 const STEPS = [
